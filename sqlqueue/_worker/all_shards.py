@@ -28,7 +28,7 @@ class AllShards:
     """
     Stands in for a `Supervisor`. The workers share only the event loop, so that the lifespan is opened once.
 
-    One that has found its shard empty or unusable ends alone. Any other end, such as a limit or a restart, is the end of all.
+    A worker whose shard is empty or unusable stops alone. Any other stop, such as a limit or a restart, stops them all.
     """
 
     def __init__(
@@ -47,8 +47,11 @@ class AllShards:
 
     @property
     def status(self) -> str:
-        others = {name: status for name, worker in self._workers.items() if (status := worker.status) != "running"}
-        others |= {name: f"stopped: {result}" for name, result in list(self._results.items()) if isinstance(result, BaseException)}
+        statuses = {name: worker.status for name, worker in self._workers.items()}
+        others = {name: status for name, status in statuses.items() if status != "running"}
+        for name, result in list(self._results.items()):
+            if isinstance(result, BaseException):
+                others[name] = f"stopped: {result}"
         if self.reason is not None or set(others.values()) == {"starting"}:
             return "starting" if self.reason is None else "stopping"
         return "; ".join(f"shard {name}: {status}" for name, status in others.items()) or "running"
@@ -64,7 +67,8 @@ class AllShards:
     def run(self) -> bool:
         with self._main.owning_process(self._settings.watchdog):
             for name in self._workers:
-                threading.Thread(target=self._serve, args=(name, Supervisor.run), name=f"sqlqueue-shard-{name}", daemon=True).start()
+                title = f"sqlqueue-shard-{name}"
+                threading.Thread(target=self._serve, args=(name, Supervisor.run), name=title, daemon=True).start()
             while len(self._results) < len(self._workers):
                 self._main.sleep(check_interval(self._settings.lease))
             self._loop.close(GRACE)

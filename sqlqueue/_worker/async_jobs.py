@@ -30,33 +30,40 @@ class AsyncJobs:
     Runs at most `async_concurrency` jobs on the loop.
 
     Args:
-        fail: called with an error of the worker's own.
+        fail: called with an internal error of the worker.
     """
 
     def __init__(
-        self, settings: Settings, app: Application, timeouts: Timeouts, loop: HandlerLoop, fail: Callable[[BaseException], None]
+        self,
+        settings: Settings,
+        app: Application,
+        timeouts: Timeouts,
+        loop: HandlerLoop,
+        fail: Callable[[BaseException], None],
     ) -> None:
-        self._run_delivery = partial(run_delivery_async, app, timeouts=timeouts, lifespan=loop.lifespan, in_thread=loop.blocking_calls.run)
+        self._run_delivery = partial(
+            run_delivery_async, app, timeouts=timeouts, lifespan=loop.lifespan, in_thread=loop.blocking_calls.run
+        )
         self._registry = app.registry
         self._loop = loop
         self._fail = fail
         self._share = settings.concurrency / settings.async_concurrency
         self._last_start = 0.0
         self._permits: SimpleQueue[None] = SimpleQueue()
-        """A semaphore for jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
+        """A semaphore for jobs that run without a slot. threading.Semaphore is pure Python, and too slow per job."""
         for _ in range(settings.async_concurrency - settings.concurrency):
             self._permits.put(None)
 
     def start(self, run: HandlerRun, start_by: float, end: End) -> None:
         """
-        Start a job. Returns when the calling slot is free again: at once while the loop is below its limit, otherwise when some async job
-        has ended.
+        Start a job. Returns when the calling slot is free again: at once while the loop is below its limit, otherwise
+        when some async job has ended.
 
-        A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only wait for the pool,
-        and the application's requests would wait behind them.
+        A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only
+        wait for the pool, and the application's requests would wait behind them.
 
         Args:
-            end: called on the loop with the job, its outcome, and the part of a slot that it has needed.
+            end: called on the loop with the job, its outcome, and the fraction of a slot that it counts as.
         """
         outcomes: list[Outcome] = []
         if self._registry.find(run.held.delivery.name).signature.session_type is not None:
@@ -70,7 +77,7 @@ class AsyncJobs:
         """
         Run a job that keeps the calling slot until it has ended.
         """
-        outcomes = list[Outcome]()
+        outcomes: list[Outcome] = []
         ended = threading.Event()
         self._loop.start(partial(self._run, run, outcomes), lambda task: ended.set())
         ended.wait()
@@ -78,7 +85,8 @@ class AsyncJobs:
 
     async def _run(self, run: HandlerRun, outcomes: list[Outcome], start_by: float | None = None) -> None:
         if start_by is not None:
-            # It may have waited for the loop, behind handlers that block it. The first in line runs, however slow the loop is.
+            # It may have waited for the loop, behind handlers that block it. The first in line runs, however slow the
+            # loop is.
             now = run.held.delivery.clock()
             if not run.held.may_start or (now > start_by and self._last_start > start_by - MAX_WAIT):
                 return
@@ -86,14 +94,17 @@ class AsyncJobs:
         run.held.interrupt = current_task_canceller()
         try:
             await self._run_delivery(run, ended=outcomes.append)
-        except GeneratorExit:  # one that reaches the task is raised again in each coroutine around the handler, after the job's outcome
+        except GeneratorExit:
+            # If it reaches the task, it is raised again in each coroutine around the handler, after the job's outcome.
             return
 
     def _finish(self, run: HandlerRun, outcomes: list[Outcome], end: End, task: asyncio.Task[None]) -> None:
         self._permits.put(None)
         if run.connected is not None:
             run.connected.set()  # it may have ended without a connection
-        if not task.cancelled() and (error := task.exception()) is not None:
+        error = None if task.cancelled() else task.exception()
+        if error is not None:
             self._fail(error)
-        else:  # without an outcome it has not begun: it was overdue, or another job's handler has cancelled all tasks that it found
+        else:
+            # A job without an outcome never began: it was overdue, or another handler cancelled all tasks on the loop.
             end(run.held, outcomes[0] if outcomes else RETURNED, self._share)

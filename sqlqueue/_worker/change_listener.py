@@ -1,5 +1,5 @@
 """
-Hears of pushes by other processes, on PostgreSQL and SQLite.
+Listens for pushes by other processes, on PostgreSQL and SQLite.
 """
 
 from __future__ import annotations
@@ -30,11 +30,13 @@ RETRY_PAUSE = 60.0
 @dataclass(eq=False)
 class ChangeListener:
     """
-    Lets the claimer sleep until there may be something new to claim. A worker without threads does not sleep, and only polls.
+    Lets the claimer sleep until there may be something new to claim.
 
-    On PostgreSQL pushes send a NOTIFY only while a worker is registered as idle. After a worker has registered, it polls once more: a push
-    that was committed before has sent no NOTIFY. Nor has a transaction that began before and commits later, so the worker goes on polling,
-    at intervals that grow slowly.
+    A worker without threads does not sleep, and only polls.
+
+    On PostgreSQL pushes send a NOTIFY only while a worker is registered as idle. After a worker has registered, it
+    polls once more: a push that was committed before has sent no NOTIFY. Nor has a transaction that began before and
+    commits later, so the worker goes on polling, at intervals that grow slowly.
     """
 
     _settings: Settings
@@ -52,7 +54,7 @@ class ChangeListener:
 
     def start_listening(self) -> bool:
         """
-        Returns True if it has not listened before, and does now.
+        Try to start listening. Returns True only if this call started it.
         """
         if self.is_listening or self._clock() < self._retry_at or not isinstance(self.wakeup, SocketWakeup):
             return False
@@ -60,13 +62,13 @@ class ChangeListener:
             with self._outages.asking("listen"), self._database.deadline():
                 if self._watch is None:
                     self._watch = self._open(self.wakeup)
-                if self._watch is None:  # where only polls help, they always will
+                if self._watch is None:  # this setup only supports polling, so do not try again
                     self._retry_at = math.inf
                 self._register(is_idle=True)
         except CannotListen as error:
             self._retry_at = math.inf
             log.info("polling for new jobs: %s", error)
-        except Exception as error:  # also the driver's own, and those of the operating system: jobs are found without it
+        except Exception as error:  # including driver and OS errors, since polling still finds jobs
             self._lose(error)
         return self.is_listening
 
@@ -100,7 +102,7 @@ class ChangeListener:
 
     def wait(self, seconds: float, *, for_pushes: bool) -> bool:
         """
-        Sleep until the wakeup is set, at most so long. Returns True if a change in the database has ended the sleep.
+        Sleep until the wakeup is set, for at most `seconds`. Returns True if a change in the database ended the sleep.
         """
         assert isinstance(self.wakeup, SocketWakeup)
         if self._watch is None or not for_pushes:
@@ -124,7 +126,9 @@ class ChangeListener:
 
     def claim(self, lane: tuple[str, int] | None, request: ClaimRequest) -> list[Delivery]:
         """
-        Claim in an announced lane, on the connection that has received the notification. This saves the search for lanes.
+        Claim in an announced lane, on the connection that has received the notification.
+
+        This saves the search for lanes.
         """
         if self._watch is None or self._watch.connection is None or lane is None or not request.limit:
             return []
@@ -137,7 +141,7 @@ class ChangeListener:
 
     def _register(self, *, is_idle: bool) -> None:
         """
-        Register the worker as idle or busy, where pushes ask for that.
+        Register the worker as idle or busy, on databases where pushes check that before they notify.
         """
         if self._watch is not None:
             if self._watch.connection is not None:

@@ -33,7 +33,7 @@ class Channel:
 
     def send(self, message: object) -> None:
         """
-        If the peer is gone, the message is dropped, and the next `receive` reports it.
+        Send a message. If the peer is gone, it is dropped, and the next `receive` raises.
         """
         data = pickle.dumps(message, pickle.HIGHEST_PROTOCOL)
         try:
@@ -49,7 +49,11 @@ class Channel:
             EOFError: the peer is gone, and all of its messages have been read.
         """
         buffer = self._buffer
-        while len(buffer) < HEADER.size or len(buffer) < (end := HEADER.size + HEADER.unpack_from(buffer)[0]):
+        while True:
+            if len(buffer) >= HEADER.size:
+                end = HEADER.size + HEADER.unpack_from(buffer)[0]
+                if len(buffer) >= end:
+                    break
             if timeout is not None and not self._poll.poll(timeout * 1000):
                 return None
             try:

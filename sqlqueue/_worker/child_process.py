@@ -1,7 +1,8 @@
 """
 A child interpreter that can be inspected and killed whatever it is doing, and that dies with its parent.
 
-Children are started with exec. A fork would copy the locks that the worker's threads hold, and the application's connections.
+Children are started with exec. A fork would copy the locks that the worker's threads hold, and the application's
+connections.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ BOOTSTRAP = (
     "import json, os, sys; sys.path[:], sys.argv[:], arguments = json.loads(os.environ.pop('SQLQUEUE_CHILD'));"
     f"from {__name__} import main; main(*arguments)"
 )
-DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)  # applications have their own uses for SIGUSR2
+# SIGUSR2 is only the fallback, because applications have their own uses for it.
+DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)
 DUMP_POLLS = 35
 DUMP_PAUSE = 0.01
 LAST_FRAME = b'"<string>", line 1 in <module>\n'  # BOOTSTRAP: the main thread is printed last
@@ -40,7 +42,8 @@ class ChildProcess:
     """
     Calls `target` in a new interpreter, with the other end of `channel`.
 
-    The child leads its own session. So Ctrl-C reaches only the parent, and one signal kills the child with its subprocesses.
+    The child leads its own session. So Ctrl-C reaches only the parent, and one signal kills the child with its
+    subprocesses.
 
     Args:
         title: the end of its command line, for `ps`.
@@ -54,9 +57,10 @@ class ChildProcess:
             lifeline, self._lifeline = _pipe(theirs, ours)
             self._dumps, dumps = _pipe(ours, theirs)
             files = [far.fileno(), dumps.fileno(), lifeline.fileno()]
+            startup = json.dumps([path_for_libraries(), sys.argv, [sys.path, *files]], default=str)
             self._process = subprocess.Popen(
                 [sys.executable, *_interpreter_flags(), "-c", BOOTSTRAP, title],
-                env=os.environ | {"SQLQUEUE_CHILD": json.dumps([path_for_libraries(), sys.argv, [sys.path, *files]], default=str)},
+                env=os.environ | {"SQLQUEUE_CHILD": startup},
                 pass_fds=files,
                 start_new_session=True,
             )
@@ -82,7 +86,7 @@ class ChildProcess:
 
     def stacks(self) -> str:
         """
-        Where its threads are, or were when it crashed, as faulthandler prints it. Empty if the child does not answer.
+        The faulthandler dump of its threads, now or from when it crashed. Empty if the child does not answer.
         """
         self._process.send_signal(DUMP_SIGNAL)
         dump = b""
@@ -151,10 +155,10 @@ def _pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[i
 
 def _kill_on_hangup(reader: io.FileIO, group: int) -> None:
     """
-    Have Linux kill a process group when the write end of this pipe is closed, as it is by our death.
+    Have Linux kill a process group when the write end of this pipe is closed, which happens when this process dies.
 
-    That needs no GIL in the child. PR_SET_PDEATHSIG would spare its subprocesses, and fire when the thread that started it ends.
-    On other systems the child notices that its channel is closed.
+    That needs no GIL in the child. PR_SET_PDEATHSIG would spare its subprocesses, and fire when the thread that started
+    it ends. On other systems the child notices that its channel is closed.
     """
     if sys.platform == "linux":
         import fcntl
@@ -178,7 +182,7 @@ _lifelines: weakref.WeakSet[io.FileIO] = weakref.WeakSet()
 
 def _drop_lifelines() -> None:
     """
-    A process that a handler forks must not keep our children alive.
+    Close the lifelines after a fork, so that a process that a handler forks does not keep our children alive.
     """
     for lifeline in list(_lifelines):
         lifeline.close()
@@ -199,13 +203,13 @@ def main(path: list[str], messages: int, dumps: int, lifeline: int) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # a kill would lose what is buffered
     with exiting_in_time(), contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:
-        target = channel.receive()  # which imports our modules
+        target = channel.receive()  # unpickling it imports our modules
         sys.path[:] = path
         target(channel)
 
 
 def die_with_subprocesses() -> None:
     """
-    For a child whose parent is gone.
+    Kill this child and its subprocesses, because its parent is gone.
     """
     os.killpg(os.getpid(), signal.SIGKILL)

@@ -26,13 +26,14 @@ from .slots import Slots
 
 __all__ = ["Claimer"]
 
-ROUND_OF_KEYS = 50  # starts. A guess: a higher one would let a few large jobs keep a worker from ever prefetching
+# An estimate of the starts in which every fair key has a turn. With more, a few large jobs could prevent prefetching.
+ROUND_OF_KEYS = 50
 
 
 @dataclass(eq=False)
 class Claimer:
     """
-    Calls `finish` with the reason when a limit is reached.
+    Claims jobs for the worker's slots. Calls `finish` with the reason when a limit is reached.
     """
 
     _settings: Settings
@@ -54,11 +55,12 @@ class Claimer:
 
     def step(self, now: float) -> float:
         """
-        Returns when to call it again, unless `wakeup` is set before.
+        Carry out one decision of the policy. Returns when to call it again, unless `wakeup` is set before.
         """
         if self.wakeup.clear():
             self._policy.observe_wakeup()
-        match self._policy.decide(now, load := self._load()):
+        load = self._load()
+        match self._policy.decide(now, load):
             case Claim() as claim:
                 self._claim(now, claim, load)
             case WaitToClaim(until, wake_at, for_pushes):
@@ -75,7 +77,7 @@ class Claimer:
 
     def sleep(self, seconds: float) -> None:
         """
-        Between two steps. Also ends when the database tells of a push.
+        Sleep between two steps. A notification of a push also ends the sleep.
         """
         if self._listener.wait(seconds, for_pushes=self._waits_for_pushes):
             self._policy.observe_wakeup()
@@ -83,7 +85,8 @@ class Claimer:
     def _load(self) -> Load:
         settings = self._settings
         slots = self._slots
-        may_return_jobs = settings.max_jobs is not None and slots.has_unstarted()  # first, as one may be returned meanwhile
+        # Read before `slots.given`, because a job may be returned in between.
+        may_return_jobs = settings.max_jobs is not None and slots.has_unstarted()
         return Load(
             *slots.load(),
             unwritten=self._settler.unwritten,
@@ -101,7 +104,8 @@ class Claimer:
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
             with self._outages.asking("claim"):
-                deliveries, was_announced = self._lease(request, claim, lane := listener.take_announced())
+                lane = listener.take_announced()
+                deliveries, was_announced = self._lease(request, claim, lane)
             if not deliveries and settings.stop_when_empty and self._is_empty():
                 self._finish("empty")
                 return
@@ -112,6 +116,7 @@ class Claimer:
         self._intake.start(deliveries)
         took = self._environment.clock() - began
         has_begun_to_listen = not deliveries and listener.start_listening()
+        has_fair_keys = any(job.fair_key is not None for job in deliveries)
         found = Found(
             len(deliveries),
             took,
@@ -124,18 +129,22 @@ class Claimer:
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
             jitter=self._environment.random(),
-            round=max(sum(settings.weights.values()), ROUND_OF_KEYS * any(job.fair_key is not None for job in deliveries)),
+            round=max(sum(settings.weights.values()), ROUND_OF_KEYS if has_fair_keys else 0),
         )
         self._policy.observe(self._environment.clock(), claim, found)
 
     def _lease(self, request: ClaimRequest, claim: Claim, lane: tuple[str, int] | None) -> tuple[list[Delivery], bool]:
         """
-        Also returns whether the search for lanes was left out.
+        Claim jobs. Returns them, and whether the search for lanes was skipped.
         """
-        if claim.announced and lane is not None and ((deliveries := self._listener.claim(lane, request)) or not claim.must_search):
-            return deliveries, True
-        # An empty search may only have been postponed.
-        return self._consumer.source.claim(request) or self._listener.claim(None if claim.announced else lane, request), False
+        if claim.announced and lane is not None:
+            deliveries = self._listener.claim(lane, request)
+            if deliveries or not claim.must_search:
+                return deliveries, True
+        deliveries = self._consumer.source.claim(request)
+        if not deliveries:  # the search may only have been postponed
+            deliveries = self._listener.claim(None if claim.announced else lane, request)
+        return deliveries, False
 
     def _is_empty(self) -> bool:
         """

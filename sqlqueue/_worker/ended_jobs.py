@@ -14,7 +14,7 @@ __all__ = ["EndedJobs"]
 
 class EndedJobs:
     """
-    Any thread may put. Only the settler takes.
+    A queue of ended jobs. Any thread may add to it, and only the settler takes from it.
     """
 
     def __init__(self, wakeup: Wakeup) -> None:

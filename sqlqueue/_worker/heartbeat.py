@@ -24,6 +24,8 @@ MAX_LISTED = 100
 @dataclass(eq=False)
 class Heartbeat:
     """
+    Keeps the worker's row up to date.
+
     It needs a thread of its own: if it stops, other workers end the transactions of this one's jobs.
     """
 
@@ -41,14 +43,17 @@ class Heartbeat:
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
 
     def deregister(self) -> None:
-        self._database.end_lost_sessions()  # first: without the row nobody else would end the sessions that its jobs have lost
-        abandoned_marks.add(mark := (self._settings.name, self._database.shard))
-        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, self._settings.name))
+        # Do this first: once the row is gone, no other worker would end the sessions that this one's jobs have lost.
+        self._database.end_lost_sessions()
+        name = self._settings.name
+        mark = (name, self._database.shard)
+        abandoned_marks.add(mark)
+        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, name))
         abandoned_marks.discard(mark)
 
     def beat(self) -> None:
         """
-        If others took the worker for dead, it registers again.
+        Write a heartbeat. If other workers took this one for dead and deleted its row, register again.
         """
         self._database.shrink_pools()
         settings = self._settings
@@ -61,7 +66,8 @@ class Heartbeat:
                 register_worker(connection, tables, settings.name, settings.queues, asleep=self._listener.is_listening)
 
         self._database.write(write, maybe_applied=lambda: None)  # it can be repeated
-        if (trouble := self._outages.lasting) is not None or self._has_reported:
+        trouble = self._outages.lasting
+        if trouble is not None or self._has_reported:
             self._has_reported = True
             self._database.write(lambda connection: report_trouble(connection, tables, settings.name, trouble))
             self._has_reported = trouble is not None

@@ -37,8 +37,8 @@ class WorkerHost(Host):
     Args:
         find_loader: how a child process finds the queue. Without it, isolated jobs run in this process.
         task: the application's task, whose event loop runs async handlers.
-        loop: one that the workers of several shards share. Its owner closes it.
-        fail: ends the worker with an error of its own.
+        loop: an event loop that the workers of several shards share. Its owner closes it.
+        fail: stops the worker after an internal error.
         on_stuck: called when a handler does not react to its timeout.
     """
 
@@ -75,6 +75,8 @@ class WorkerHost(Host):
 
     def check(self) -> None:
         """
+        Check that isolated jobs can run, if there are any.
+
         Raises:
             RegistrationError: a child process could not find the queue.
         """
@@ -112,8 +114,10 @@ class WorkerHost(Host):
 
     def close(self) -> None:
         """
-        Cancel async handlers and kill isolated ones. Call it after the last settlement: the cancellation of a job that must not be
-        repeated would be settled as a retry.
+        Cancel async handlers and kill isolated ones.
+
+        Call it after the last settlement: the cancellation of a job that must not be repeated would be settled as a
+        retry.
         """
         self._timeouts.close()
         if self._owns_loop:

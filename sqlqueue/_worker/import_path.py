@@ -15,7 +15,9 @@ __all__ = ["add_current_directory", "path_for_libraries"]
 
 def add_current_directory() -> None:
     """
-    So the application wins over an installed copy of it, and its queue.py does not hide the module of the standard library.
+    Add the current directory to `sys.path`.
+
+    The application then shadows an installed copy of itself, but its queue.py does not shadow the standard library's.
     """
     directory = os.getcwd()
     if directory not in sys.path[: _first_installed()]:  # `python -m` and PYTHONPATH put it first
@@ -46,4 +48,7 @@ def _first_installed() -> int:
     standard = os.path.dirname(os.__file__)
     start = sys.path.index(standard) if standard in sys.path else 0
     names = [os.path.basename(entry) for entry in sys.path]
-    return next((index for index in range(start, len(names)) if names[index] in ("site-packages", "dist-packages")), len(names))
+    for index in range(start, len(names)):
+        if names[index] in ("site-packages", "dist-packages"):
+            return index
+    return len(names)

@@ -31,14 +31,14 @@ class InFlight:
         self._guard = threading.Lock()
         self._held: dict[int, HeldJob] = {}
         self._unended: dict[HeldJob, bool] = {}
-        """`pop` is atomic. A lock that every slot takes for every job would make the threads queue up behind each other."""
+        """The jobs without an outcome. `pop` is atomic, so slots need not contend for a lock with every job."""
         self._cancelled: Set[tuple[int, str | None]] = frozenset()
         self.counts: Counter[str] = Counter()
         """How the jobs that are not held any more have ended."""
         self._recent: defaultdict[tuple[str, str], Tally] = defaultdict(Tally)
-        """By queue and name, since the last call of `take_recent`."""
+        """Statistics by queue and job name, since the last call of `take_recent`."""
         self._key_seconds: dict[str, float] = {}
-        """How long the jobs of fair keys take."""
+        """The estimated duration of a job, by fair key."""
 
     def __len__(self) -> int:
         return len(self._held)
@@ -47,13 +47,14 @@ class InFlight:
         """
         Whether a lease, a job's id and token, is one of this worker's.
         """
-        return isinstance(lease, tuple) and (held := self._held.get(lease[0])) is not None and held.lease == lease
+        held = self._held.get(lease[0]) if isinstance(lease, tuple) else None
+        return held is not None and held.lease == lease
 
     def add(self, *jobs: HeldJob) -> None:
         self._unended.update(dict.fromkeys(jobs, True))
         with self._guard:
             self._held.update({held.delivery.id: held for held in jobs})
-        self._apply_cancellations(jobs)  # last: steering may have seen one while the claim was under way
+        self._apply_cancellations(jobs)  # last, because a cancellation may have arrived during the claim
 
     def cancel(self, leases: Set[tuple[int, str | None]]) -> None:
         """
@@ -63,15 +64,18 @@ class InFlight:
         self._apply_cancellations(self.all())
 
     def _apply_cancellations(self, jobs: Iterable[HeldJob]) -> None:
-        for held in jobs if self._cancelled else ():
+        if not self._cancelled:
+            return
+        for held in jobs:
             if held.lease in self._cancelled:
                 held.cancel()
 
     def end(self, held: HeldJob, outcome: Outcome) -> bool:
         """
-        Note how a job has ended. Returns False if it had ended before: its worker has handed it back while the handler went on.
+        Record a job's outcome. Returns False if it has one already, because it was handed back while its handler ran.
         """
-        if is_first := self._unended.pop(held, False):
+        is_first = self._unended.pop(held, False)
+        if is_first:
             held.outcome = outcome
             if held.delivery.fair_key is not None and held.started is not None:
                 self._note_duration(held)
@@ -79,7 +83,7 @@ class InFlight:
 
     def _note_duration(self, held: HeldJob) -> None:
         """
-        The estimate at most doubles, as a single run may only have waited for the GIL.
+        Update the estimate for the job's fair key. It at most doubles, as one run may only have waited for the GIL.
         """
         known = self._key_seconds
         key = _key_of(held)
@@ -89,7 +93,8 @@ class InFlight:
 
     def key_load(self, slots: int) -> KeyLoad:
         # A series needs one slot, however many of its jobs wait.
-        held = [job for job in list(self._unended) if job.started is not None or job.delivery.lead in (None, job.delivery.id)]
+        unended = list(self._unended)
+        held = [job for job in unended if job.started is not None or job.delivery.lead in (None, job.delivery.id)]
         return KeyLoad(Counter(map(_key_of, held)), self._key_seconds, slots)
 
     def remove(self, settled: Iterable[tuple[HeldJob, str]]) -> None:
@@ -119,7 +124,7 @@ class InFlight:
 
     def return_recent(self, recent: Mapping[tuple[str, str], Tally]) -> None:
         """
-        Take back what could not be written.
+        Put back statistics that could not be written.
         """
         with self._guard:
             for key, tally in recent.items():

@@ -58,23 +58,26 @@ class Intake:
 
     def begin_claim(self, free: int, prefetch: int = 0, **options: Any) -> ClaimRequest:
         """
-        Emit that the worker claims for so many free slots, and return the request.
+        Emit `WorkerLooping`, and return the request for a claim that fills this many free slots.
         """
         self._emit(WorkerLooping, free=free)
         return self.request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
 
     def successor_request(self, count: int, ending: int) -> ClaimRequest | None:
         """
-        What a settlement may lease in place of so many jobs. They may have to wait for a slot. Nothing if queues have weights: one would
-        keep the slots that it has.
+        The request with which a settlement may lease successors for `count` jobs. They may have to wait for a slot.
+
+        None if queues have weights, because a queue would then never give up its slots.
 
         Args:
-            ending: how many series end with it.
+            ending: how many series end with the settlement.
         """
         if not self.is_open or self._settings.max_jobs is not None or self._settings.weights:
             return None
-        room = 0 if self._consumer.watch.is_on else self._series.room + ending  # an old snapshot would keep the row of every hold
-        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH), max_series=room, series_length=self._series.policy.length)
+        # No series under an old snapshot, which would keep the row of every hold.
+        room = 0 if self._consumer.watch.is_on else self._series.room + ending
+        prefetch = min(count, MAX_GATED_PREFETCH)
+        return self.request(0, prefetch=prefetch, max_series=room, series_length=self._series.policy.length)
 
     def request(self, limit: int, **options: Any) -> ClaimRequest:
         settings = self._settings
@@ -114,8 +117,9 @@ class Intake:
         held_up: set[Key] = set()
         for delivery, held in zip(deliveries, jobs, strict=True):
             earlier = self._in_flight.get(delivery.id)
-            # It was lost, but its handler goes on. The jobs behind it in its chunk must not overtake it.
-            if (earlier is not None and earlier.outcome is None) or (held_up and not held_up.isdisjoint(keys_of(delivery))):
+            # An earlier run may have lost its lease and still be running. Later jobs of its chunk must not overtake it.
+            still_runs = earlier is not None and earlier.outcome is None
+            if still_runs or (held_up and not held_up.isdisjoint(keys_of(delivery))):
                 held_up.update(() if delivery.chunk is None else keys_of(delivery))
                 held.outcome = Outcome(Status.RELEASED, STILL_RUNS_DELAY)
                 self._ended.put(held)
@@ -125,11 +129,13 @@ class Intake:
         if paused := self._consumer.finder.paused:  # read last: steering has marked only the jobs that were in flight
             for held in claimed:
                 held.is_withdrawn |= held.delivery.queue in paused
-        self._slots.put([held for held in claimed if held.delivery.lead in (None, held.delivery.id)] if members else claimed)
+        if members:  # followers get a slot only when it is their turn
+            claimed = [held for held in claimed if held.delivery.lead in (None, held.delivery.id)]
+        self._slots.put(claimed)
 
     def start_next(self, held: HeldJob, *, may_run: bool) -> None:
         """
-        A follower has become the current member of its series. If it does not run, its return ends the series.
+        Start the follower that has become the current member of its series, or return it, which ends the series.
         """
         if may_run and self.is_open and held.outcome is None:
             self._slots.put([held])

@@ -12,7 +12,7 @@ from .._consumer.deliveries import LOCKED_ROW_PAUSE
 from .._consumer.held_leases import Notes, renew_leases
 from .._database import DATABASE_ERRORS, first_line, in_groups
 from .._database.queue_database import QueueDatabase
-from .._runs.held_job import HeldJob
+from .._runs.held_job import HeldJob, Progress
 from .._telemetry.logs import log
 from .in_flight import InFlight
 from .outages import OutageMonitor
@@ -35,7 +35,7 @@ class LeaseRenewer:
 
     def step(self, now: float) -> float:
         """
-        Returns when to call it again.
+        Renew the leases that are due. Returns when to call it again.
 
         Raises:
             UnusableDatabase: retrying cannot help.
@@ -45,7 +45,8 @@ class LeaseRenewer:
         except DATABASE_ERRORS as error:
             self._outages.failed(error)
             is_complete = False
-        self.expire_unconfirmed(now := self._clock())
+        now = self._clock()
+        self.expire_unconfirmed(now)
         return now + leases.interval(self._lease, after_failure=not is_complete)
 
     def renew_one(self, held: HeldJob) -> bool:
@@ -59,7 +60,8 @@ class LeaseRenewer:
                 if self._renew([held]):
                     return held.confirmed >= asked and not held.lost
             except DATABASE_ERRORS as error:
-                log.warning("job %d could not be renewed by its handler: %s", held.delivery.id, first_line(error), job=held.delivery)
+                message = "job %d could not be renewed by its handler: %s"
+                log.warning(message, held.delivery.id, first_line(error), job=held.delivery)
             if time.monotonic() > until:
                 break
             time.sleep(LOCKED_ROW_PAUSE)
@@ -79,9 +81,7 @@ class LeaseRenewer:
         complete = True
         for part in in_groups(jobs):
             group = {held.delivery.id: held for held in part}
-            noted = {id: held for id, held in group.items() if not held.is_start_written or held.progress is not held.written_progress}
-            progress = {id: said for id, held in noted.items() if (said := held.progress) is not None}
-            started = {id: held.started for id, held in noted.items() if held.started is not None and held.outcome is None}
+            progress, started = _news_of(group)
             asked = self._clock()
             notes = Notes(progress, started, self._clock)
             leads = {id: held.delivery.lead for id, held in group.items() if held.delivery.lead is not None}
@@ -96,3 +96,20 @@ class LeaseRenewer:
                     group[id].mark_lost("another worker holds it, or it is gone")
             complete &= len(renewed) + len(lost) == len(group)
         return complete
+
+
+def _news_of(jobs: dict[int, HeldJob]) -> tuple[dict[int, Progress], dict[int, float]]:
+    """
+    The progress and the start times that a renewal writes, by job id.
+    """
+    progress = {}
+    started = {}
+    for id, held in jobs.items():
+        latest = held.progress
+        if held.is_start_written and latest is held.written_progress:
+            continue
+        if latest is not None:
+            progress[id] = latest
+        if held.started is not None and held.outcome is None:
+            started[id] = held.started
+    return progress, started

@@ -37,7 +37,8 @@ def exiting_in_time() -> Iterator[None]:
 
 
 def _lingering() -> list[str]:
-    return [thread.name for thread in threading.enumerate() if not thread.daemon and thread is not threading.main_thread()]
+    main = threading.main_thread()
+    return [thread.name for thread in threading.enumerate() if not thread.daemon and thread is not main]
 
 
 def _exit_later(code: int) -> None:

@@ -35,8 +35,11 @@ class MainThread:
     @contextlib.contextmanager
     def owning_process(self, watchdog: float | None = None) -> Iterator[None]:
         """
+        Handle the process's signals inside this block.
+
         Args:
-            watchdog: print all stacks and exit 1 if `sleep` is not called for this many seconds, because a handler holds the GIL.
+            watchdog: print all stacks and exit 1 if `sleep` is not called for this many seconds, because a handler
+                holds the GIL.
         """
         self._watchdog = watchdog if threading.current_thread() is threading.main_thread() else None
         with in_main_thread(self._signals):
@@ -48,7 +51,7 @@ class MainThread:
 
     def sleep(self, seconds: float) -> None:
         """
-        Ends early after a signal or `wake`.
+        Sleep until the time is over, a signal arrives or `wake` is called.
         """
         self._reset_watchdog()
         with contextlib.suppress(stdlib_queue.Empty):

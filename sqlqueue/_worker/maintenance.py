@@ -26,8 +26,10 @@ from .vanished_workers import VanishedWorkers
 
 __all__ = ["Maintenance"]
 
-PRUNE_EVERY, CLEAN_EVERY = 10.0, 60.0  # seconds between two runs of a task
-STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
+# Seconds between two runs of a task.
+PRUNE_EVERY = 10.0
+CLEAN_EVERY = 60.0
+STEP_PAUSE = 0.02  # between two steps of a task, so that others can take SQLite's write lock
 
 
 @dataclass(eq=False)

@@ -12,7 +12,7 @@ __all__ = ["memory_in_use"]
 
 def memory_in_use() -> float:
     """
-    MiB of this process. Some systems only know the highest use so far.
+    The resident memory of this process in MiB. Some systems only report the peak.
     """
     try:
         with open("/proc/self/statm") as file:

@@ -17,8 +17,9 @@ from ..errors import UnusableDatabase
 
 __all__ = ["LONGEST_OUTAGE", "UNHEALTHY_AFTER", "OutageMonitor"]
 
-LONGEST_OUTAGE = 300.0  # without one successful statement
-UNHEALTHY_AFTER = 45.0  # seconds without a success of one duty, or without a heartbeat. A live worker replaces a silent connection sooner
+LONGEST_OUTAGE = 300.0  # seconds without a successful statement, after which the worker gives up
+# Seconds for which a duty may fail, or a heartbeat be missing. A live worker replaces a silent connection sooner.
+UNHEALTHY_AFTER = 45.0
 RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
 
 Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]
@@ -33,14 +34,14 @@ class _Failure(NamedTuple):
 
 class OutageMonitor:
     """
-    Knows for each duty of a worker whether the database answers, so that the success of one does not hide the failure of another. Gives up
-    when none has succeeded for too long.
+    Knows for each duty of a worker whether the database answers, so that the success of one does not hide the failure
+    of another. Gives up when none has succeeded for too long.
     """
 
     def __init__(self, patience: float, clock: Callable[[], float]) -> None:
         self._clock = clock
         self.patience = patience
-        """Seconds that a database may be unreachable before the worker ends; infinite for a worker inside another program."""
+        """Seconds that the database may be unreachable before the worker stops. Infinite for an embedded worker."""
         self.lacks_connections = False
         """The worker or a job could not connect. The listener resets it."""
         self._failing_since: float | None = None
@@ -53,12 +54,14 @@ class OutageMonitor:
     @contextmanager
     def asking(self, duty: Duty) -> Iterator[None]:
         """
-        The caller waits for an answer of the database inside the block. Without an error the block counts as an answer.
+        Wrap a duty's database calls. A block that ends without an error counts as an answer from the database.
         """
         began = self._clock()
-        if (failure := self._failures.get(duty)) is not None and began - failure.last > RETRIED_WITHIN:
+        failure = self._failures.get(duty)
+        if failure is not None and began - failure.last > RETRIED_WITHIN:
             self._failures.pop(duty, None)
-        self._asking[caller := object()] = duty, began
+        caller = object()
+        self._asking[caller] = duty, began
         try:
             yield
         except Exception as error:
@@ -67,7 +70,8 @@ class OutageMonitor:
         finally:
             del self._asking[caller]
         self._failures.pop(duty, None)
-        self._failing_since, self._answered = None, self._clock()
+        self._answered = self._clock()
+        self._failing_since = None
         if self.patience < math.inf:
             self.patience = LONGEST_OUTAGE
 
@@ -76,14 +80,16 @@ class OutageMonitor:
             is_conflict = not isinstance(error, UnusableDatabase) and kind_of(error) is ErrorKind.CONFLICT
             reason = str(error if isinstance(error, UnusableDatabase) else unusable(error))
             before = self._failures.get(duty)
-            self._failures[duty] = _Failure(began if before is None else before.since, self._clock(), reason, is_conflict)
+            since = began if before is None else before.since
+            self._failures[duty] = _Failure(since, self._clock(), reason, is_conflict)
 
     @property
     def trouble(self) -> str | None:
         """
         What keeps the worker from working at present, and what to do about it.
         """
-        return next((failure.reason for failure in self._current_failures().values() if not failure.is_conflict), None) or self.lasting
+        reasons = (failure.reason for failure in self._current_failures().values() if not failure.is_conflict)
+        return next(reasons, None) or self.lasting
 
     @property
     def lasting(self) -> str | None:
@@ -98,14 +104,17 @@ class OutageMonitor:
     def _current_failures(self) -> dict[Duty, _Failure]:
         now = self._clock()
         asking = {duty for duty, _ in list(self._asking.values())}
-        return {duty: found for duty, found in dict(self._failures).items() if duty in asking or now - found.last <= RETRIED_WITHIN}
+        failures = dict(self._failures)  # a copy, as other threads change it
+        return {duty: found for duty, found in failures.items() if duty in asking or now - found.last <= RETRIED_WITHIN}
 
     def limit_patience(self) -> None:
         """
-        Give up like any other worker from now on, also inside another program.
+        From now on, give up after `LONGEST_OUTAGE`, even if the worker is embedded in another program.
         """
         if self.patience == math.inf:
-            self.patience, self._failing_since, self._answered = LONGEST_OUTAGE, None, self._clock()
+            self._answered = self._clock()
+            self._failing_since = None
+            self.patience = LONGEST_OUTAGE  # last, so that no other thread applies it to the old times
 
     def failed(self, error: Exception) -> None:
         """
@@ -131,17 +140,21 @@ class OutageMonitor:
                 raise UnusableDatabase(f"no statement has succeeded for {self.patience:g} s: {verdict}") from error
         if now - self._logged.get(kind, -math.inf) >= LOG_AGAIN_AFTER:  # the same error comes with every poll
             self._logged[kind] = now
-            log.warning("trouble with the database, trying again: %s", first_line(error) if kind.is_transient else verdict)
+            reason = first_line(error) if kind.is_transient else verdict
+            log.warning("trouble with the database, trying again: %s", reason)
 
     def check(self) -> None:
         """
-        Log lasting trouble, and check whether threads have been waiting for an answer for too long. Sends nothing to the database.
+        Log lasting trouble, and check whether threads have been waiting for an answer for too long.
+
+        Sends nothing to the database.
 
         Raises:
             UnusableDatabase: no thread has had an answer for too long.
         """
         now = self._clock()
-        if now - self._reminded >= LOG_AGAIN_AFTER and (lasting := self.lasting) is not None:
+        lasting = self.lasting if now - self._reminded >= LOG_AGAIN_AFTER else None
+        if lasting is not None:
             self._reminded = now
             log.error("the worker is not healthy: %s", lasting)
         since = min((began for _, began in list(self._asking.values())), default=now)

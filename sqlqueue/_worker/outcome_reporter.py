@@ -33,17 +33,21 @@ class OutcomeReporter:
 
     def finish(self, group: list[HeldJob], results: Results, problem: str = "") -> None:
         """
+        Report a group after its settlement, except for the jobs whose settlement will be retried.
+
         Args:
-            problem: what to say of the outcomes that were not written.
+            problem: what to log for the outcomes that were not written.
         """
         reports_all = bool(self._listeners.kinds) or job_log.speaks(logging.INFO)
         statuses = []
         for held in group:
-            if (outcome := held.outcome) is not None and held.delivery.id not in results.blocked:
+            outcome = held.outcome
+            if outcome is not None and held.delivery.id not in results.blocked:
                 is_written = outcome.committed or held.delivery.id in results.settled
                 if reports_all or not is_written or outcome.status in LEVELS:
                     self._report(held, outcome, None if is_written else problem)
-                if outcome.error is not None:  # its traceback leads back to the job, and such a cycle would wait for the garbage collector
+                if outcome.error is not None:
+                    # Its traceback refers to the job, and that cycle would wait for the garbage collector.
                     held.outcome = replace(outcome, error=None)
                 statuses.append((held, outcome.status if is_written else Status.LOST))
         self._in_flight.remove(statuses)
@@ -74,5 +78,5 @@ class OutcomeReporter:
         if problem is None and outcome.failure is not None:
             report_failure(fields_of(delivery), outcome)
         listeners = self._listeners
-        if listeners.kinds and held.started is not None:  # of a job that had not started there is nothing to tell
+        if listeners.kinds and held.started is not None:  # a job that never started has no events
             listeners.emit_outcome(delivery, self._worker, outcome, lost=problem is not None)

@@ -25,7 +25,7 @@ class Task(NamedTuple):
 
 class Periodic:
     """
-    Runs tasks one at a time, with jitter, so that workers that were started together do not do the same at the same time.
+    Runs tasks one at a time, with jitter, so that workers that started together do not run them in lockstep.
     """
 
     def __init__(self, environment: Environment, tasks: Sequence[Task]) -> None:
@@ -40,20 +40,24 @@ class Periodic:
         """
         Run the task that is most overdue. Returns when to call it again.
         """
-        self._due = due = self._due or {task: now + task.every * self._random() for task in self._tasks}
-        if due[task := min(due, key=due.__getitem__)] <= now:
+        if not self._due:
+            self._due = {task: now + task.every * self._random() for task in self._tasks}
+        due = self._due
+        task = min(due, key=due.__getitem__)
+        if due[task] <= now:
             pause = self.attempt(task.name, task.run)
             due[task] = self._clock() + (task.every * (0.75 + self._random() / 2) if pause is None else pause)
         return min(due.values())
 
     def attempt(self, name: str, run: Callable[[], float | None]) -> float | None:
         """
-        Run something that can wait when it fails. The claimer and the settler log the errors that matter.
+        Run a task, and only log its failure, since it can wait. The claimer and the settler report serious errors.
         """
         try:
             return run()
         except Exception as error:
-            if (now := self._clock()) - self._logged.get(name, -math.inf) >= LOG_AGAIN_AFTER:  # some tasks run every second
+            now = self._clock()
+            if now - self._logged.get(name, -math.inf) >= LOG_AGAIN_AFTER:  # some tasks run every second
                 self._logged[name] = now
                 log.info("maintenance: %s: %s", name, first_line(error))
             return None

@@ -33,11 +33,15 @@ class Repairer:
 
     def run(self) -> float | None:
         """
-        Returns the seconds until the next run, if the search was slow: it reads every order key and limit that is in use.
+        Search for stalls, and repair those that persist.
+
+        Returns the seconds until the next run if the search was slow: it reads every order key and limit in use.
         """
         began = self._clock()
         self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch().items()}
         self._budget.spend("stalls", self._clock() - began)
-        if self._repairs.repair([key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
+        stalled = [key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]
+        if self._repairs.repair(stalled):
             self._wake()
-        return pause if (pause := self._budget.pause("stalls")) > REPAIR_EVERY else None
+        pause = self._budget.pause("stalls")
+        return pause if pause > REPAIR_EVERY else None

@@ -25,14 +25,14 @@ class _Series:
     current: HeldJob
     """The member that may run. Only its settlement can end the series."""
     since: float
-    """When it became that."""
+    """When it became the current member."""
     start_by: float
     waiting: deque[HeldJob] = field(default_factory=deque)
 
 
 class OpenSeries:
     """
-    Lets a follower start only after the job before it is settled. For the settler's thread.
+    Lets a follower start only after the job before it is settled. Only the settler's thread uses it.
     """
 
     def __init__(self, clock: Callable[[], float], in_flight: InFlight) -> None:
@@ -40,7 +40,7 @@ class OpenSeries:
         self._clock = clock
         self._in_flight = in_flight
         self._open: dict[tuple[int | None, str], _Series] = {}
-        """By the lease of the lead."""
+        """The open series, by the lease of their lead."""
 
     def __bool__(self) -> bool:
         return bool(self._open)
@@ -59,7 +59,7 @@ class OpenSeries:
 
     def add(self, members: Iterable[HeldJob]) -> None:
         """
-        Each lead has to come before its followers.
+        Track newly leased members. Each lead must come before its followers.
         """
         now = self._clock()
         for held in members:
@@ -73,7 +73,9 @@ class OpenSeries:
 
     def may_continue(self, held: HeldJob) -> bool:
         """
-        Whether the next member may run after this one, which has ended. Not if it has taken a slot of another limit at its start.
+        Whether the next member may run after this ended one.
+
+        It may not if this one took a slot of another limit at its start.
         """
         series = self._led_by(held)
         if series is None or not series.waiting or held.outcome is None or held.outcome.status not in FINISHED:
@@ -83,9 +85,10 @@ class OpenSeries:
 
     def cut_short(self, held: HeldJob) -> list[HeldJob]:
         """
-        If this is the current member of a series, make it the last one. Returns the followers, which have to be settled.
+        If this is the current member of a series, make it the last. Returns the followers, which have to be settled.
         """
-        return [] if (series := self._led_by(held)) is None else self._recall(series)
+        series = self._led_by(held)
+        return [] if series is None else self._recall(series)
 
     def expire(self, now: float) -> list[HeldJob]:
         """
@@ -95,7 +98,7 @@ class OpenSeries:
 
     def advance(self, held: HeldJob, *, is_written: bool) -> HeldJob | None:
         """
-        The settlement of a job with a key is over. Returns the member that has become the current one.
+        Move on after a job with a key has been settled. Returns the member that has become the current one.
         """
         delivery = held.delivery
         outcome = held.outcome

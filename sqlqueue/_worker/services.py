@@ -51,12 +51,15 @@ SCHEDULE_JITTER = 0.2
 
 class Services:
     """
-    `claimer`, `settler`, `renewer`, `steering`, `heartbeat`, `maintenance` and `scheduling` each have `step(now)`, which returns its next
-    deadline. Whoever calls those and serves `slots` is the worker: the supervisor's threads, `queue.drain()`, or a simulation.
+    The parts of a worker.
+
+    `claimer`, `settler`, `renewer`, `steering`, `heartbeat`, `maintenance` and `scheduling` each have `step(now)`,
+    which returns its next deadline. Whoever calls those and serves `slots` is the worker: the supervisor's threads,
+    `queue.drain()`, or a simulation.
 
     Args:
         patience: seconds for which the database may be unreachable at the start.
-        restart: called when an operator asks for one. By default the worker stops.
+        restart: called when an operator asks for a restart. By default the worker stops.
     """
 
     def __init__(
@@ -94,19 +97,28 @@ class Services:
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
         marker = StartMarker(database, environment.new_lock())
-        self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker)
+        self.slots = slots = Slots(
+            settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker
+        )
         series = OpenSeries(clock, in_flight)
         self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
-        self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup)
-        self.claimer = Claimer(settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish)
+        self.settler = settler = Settler(
+            settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup
+        )
+        self.claimer = Claimer(
+            settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish
+        )
 
         restart = restart or partial(self.stop, "restart")
         cancel = Controls(database, registry, consumer.repairs.follow_up).cancel
-        self.controls = Steering(database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel)
+        self.controls = Steering(
+            database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel
+        )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
         self.chores = Maintenance(database, in_flight)
         self._row = Heartbeat(settings, database, in_flight, listener, outages)
-        # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can wait for a lock.
+        # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can
+        # wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
@@ -114,7 +126,8 @@ class Services:
         repairer = Repairer(consumer.repairs, clock, wakeup.set)
         # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
         lost_claims = Task("lost claims", REPAIR_EVERY, consumer.writer.return_lost_claims)
-        self.maintenance = Periodic(environment, [*self.chores.tasks(repairer, self.vanished, parts.keep_failed), lost_claims])
+        chores = self.chores.tasks(repairer, self.vanished, parts.keep_failed)
+        self.maintenance = Periodic(environment, [*chores, lost_claims])
 
     @property
     def is_claiming(self) -> bool:
@@ -150,10 +163,11 @@ class Services:
         """
         settings = self._settings
         pushes = self._parts.pusher.local_wakeups
+        wake = self.claimer.wakeup.set
         try:
             self._fire_schedules()  # before the first claim, which may be the last with stop_when_empty
             with (
-                pushes.subscribe(settings.queues, self.claimer.wakeup.set) if settings.notify else contextlib.nullcontext(),
+                pushes.subscribe(settings.queues, wake) if settings.notify else contextlib.nullcontext(),
                 entering(library.claiming() for library in self._parts.registry.libraries),
             ):
                 yield
@@ -196,13 +210,13 @@ class Services:
 
     def deregister(self) -> None:
         """
-        After the last step of `heartbeat`.
+        Write the remaining statistics and delete the worker's row. Call it after the last step of `heartbeat`.
         """
         self.heartbeat.attempt("history", self.chores.write_history)
         self.heartbeat.attempt("deregister", self._row.deregister)
 
     def withdraw_schedules(self) -> None:
         """
-        After the last step of `scheduling`. If this fails, the worker's rules expire by themselves.
+        Withdraw the worker's rules after the last step of `scheduling`. If this fails, they expire by themselves.
         """
         self.scheduling.attempt("schedules", self.scheduler.withdraw)

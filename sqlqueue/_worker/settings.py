@@ -52,13 +52,14 @@ class Settings:
 
 class Environment(NamedTuple):
     """
-    Where the services get time and chance from, and how they are woken. A simulation has its own.
+    The clock, random numbers, wakeups and locks that the services use. A simulation has its own.
     """
 
     clock: Callable[[], float] = time.monotonic
     random: Callable[[], float] = random.random
     new_wakeup: Callable[[], Wakeup] = Wakeup
-    new_lock: Callable[[], AbstractContextManager[object]] = lambda: threading.Lock()  # noqa: PLW0108  # gevent may replace it later
+    # Looked up at each call, because gevent may replace threading.Lock later.
+    new_lock: Callable[[], AbstractContextManager[object]] = lambda: threading.Lock()  # noqa: PLW0108  # see above
 
 
 class Emit(Protocol):

@@ -89,7 +89,7 @@ class Settler:
 
     def step(self, now: float) -> float:
         """
-        Returns when to call it again, unless `wakeup` is set before.
+        Carry out one decision of the policy. Returns when to call it again, unless `wakeup` is set before.
 
         Raises:
             UnusableDatabase: retrying cannot help.
@@ -112,12 +112,13 @@ class Settler:
                 self._claim_wakeup.set()
             case WaitToSettle(until, wake_at):
                 self._ended.wake_at(wake_at)
-                return now if len(self._ended) >= wake_at or self.is_closed else min(until, start_by)  # avoid a lost wakeup
+                is_due = len(self._ended) >= wake_at or self.is_closed  # checked again, to avoid a lost wakeup
+                return now if is_due else min(until, start_by)
         return now
 
     def settle_rest(self) -> None:
         """
-        The last try, when no step follows and the slots start nothing more. Covers all jobs whose handlers are not running.
+        Try once more to settle all jobs whose handlers are not running, when no step follows and nothing can start.
 
         It also reads `InFlight`: any thread may have had a job in hand when the worker stopped, or have died with it.
         """
@@ -129,9 +130,13 @@ class Settler:
         try:
             if rest:
                 self._settle(rest, is_last_try=True)
-        except BaseException:  # one kind of outcome may be what has stopped the worker, and must not take the others with it
+        except BaseException:
+            # One kind of outcome may be what has stopped the worker. Settle each kind alone, so that the others
+            # survive.
             for status in Status:
-                if alike := [held for held in rest if held.outcome and held.outcome.status is status and held.lease in self._in_flight]:
+                unsettled = [held for held in rest if held.lease in self._in_flight]
+                alike = [held for held in unsettled if held.outcome and held.outcome.status is status]
+                if alike:
                     with suppress(Exception):
                         self._settle(alike, is_last_try=True)
             raise
@@ -141,7 +146,8 @@ class Settler:
 
     def _settle_next(self, count: int) -> None:
         group = self._again + self._ended.first(count)
-        self._has_freed_jobs, self._settled = False, Settled()
+        self._has_freed_jobs = False
+        self._settled = Settled()
         self._again = self._settle(group)
         self._ended.drop(count)
         self._policy.observe(self._clock(), self._settled._replace(blocked=len(self._again)))
@@ -158,7 +164,7 @@ class Settler:
             return again + [held for held in group if first[held.delivery.id] is not held]
         keyed = [held for held in group if held.delivery.ordered_by is not None or held.delivery.limits]
         results = Results()
-        settlements = list[Settlement]()
+        settlements: list[Settlement] = []
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if keyed and len(group) == 1 and self._complete_member(keyed[0]):
@@ -171,12 +177,13 @@ class Settler:
             if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
                 return group
-            if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it
+            if len(group) > 1:  # one outcome cannot be written, so settle each alone
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         for held in keyed:
             if held.delivery.id not in results.blocked:
-                is_written = held.delivery.id in results.settled or (held.outcome is not None and held.outcome.committed)
+                is_committed = held.outcome is not None and held.outcome.committed
+                is_written = held.delivery.id in results.settled or is_committed
                 if (following := self._series.advance(held, is_written=is_written)) is not None:
                     self._intake.start_next(following, may_run=is_written)
         self._reporter.finish(group, results, problem)
@@ -220,19 +227,25 @@ class Settler:
 
     def _return(self, followers: list[HeldJob]) -> None:
         """
-        In a transaction of their own, so that they are in line again when their series ends and its key is handed on.
+        Return followers in a separate transaction, so that they are queued again before their key is handed on.
         """
-        for held in self._settle(followers) if followers else ():
-            self._ended.put(held)
+        if followers:
+            for held in self._settle(followers):
+                self._ended.put(held)
 
     def _note(self, settlements: list[Settlement], results: Results, *, has_keys: bool) -> None:
         self._batches |= results.batches
         freeing = len([job for job, _, _ in settlements if job.ordered_by is not None or job.limits or job.is_chained])
         successors = len([job for job in results.successors if job.lead in (None, job.id)])
-        has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
-        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
+        has_failures = False
+        has_immediate_retry = False
+        for _, outcome, _ in settlements:
+            has_failures |= outcome.status is Status.FAILED
+            has_immediate_retry |= outcome.rewrite is not None and not outcome.delay
+            if outcome.lacked_connection:
+                self._outages.lacks_connections = True
         self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
-        is_urgent = has_keys or freeing > 0 or any(outcome.rewrite is not None and not outcome.delay for _, outcome, _ in settlements)
+        is_urgent = has_keys or freeing > 0 or has_immediate_retry
         self._settled = Settled(0, is_urgent, bool(results.batches) or self._settled.has_members, has_failures)
 
     def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
@@ -243,7 +256,9 @@ class Settler:
         began = min((job.handovers_began or job.claimed_at for job in holders), default=-math.inf)
         ending = len([job for job in holders if job.lead is not None])
         request = self._intake.successor_request(len(holders), ending) if may_hand_over(self._clock(), began) else None
-        results = self._consumer.writer.settle(settlements, worker=self._worker, is_last_try=is_last_try, handover=request)
+        results = self._consumer.writer.settle(
+            settlements, worker=self._worker, is_last_try=is_last_try, handover=request
+        )
         for successor in results.successors:
             successor.handovers_began = began
         self._intake.start(results.successors)

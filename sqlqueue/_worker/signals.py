@@ -1,5 +1,5 @@
 """
-Settings of the process while a worker runs in its main thread: signal handlers, the garbage collector, the GIL's switch interval.
+Process-wide settings while a worker runs in the main thread: signal handlers, the garbage collector and the GIL.
 """
 
 from __future__ import annotations
@@ -28,32 +28,37 @@ _forking = threading.local()
 @contextlib.contextmanager
 def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
     """
-    Put signals that ask the process to end into a queue, and let threads share the processor better. Outside the main thread all of this is
-    left to the program.
+    Put termination signals into a queue, and tune the garbage collector and the GIL's switch interval.
+
+    Outside the main thread all of this is left to the program.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
     interval = sys.getswitchinterval()
-    freezes, switches = not gc.get_freeze_count(), interval == DEFAULT_SWITCH_INTERVAL  # not what the application has chosen
+    # Leave alone what the application has configured.
+    freezes = not gc.get_freeze_count()
+    switches = interval == DEFAULT_SWITCH_INTERVAL
     if freezes:
-        # Jobs come and go by the thousand, and each time the collector would go through all modules of the application, a fifth of the time
-        # of a worker with short jobs.
+        # Otherwise the collector keeps scanning all modules of the application, which takes a fifth of the time of a
+        # worker with short jobs.
         gc.freeze()
     if switches:
-        # A claim and a settlement wait for three answers of the database each. If each handler thread holds the GIL for 5 ms, two
-        # workers with short jobs starve while their slots are busy.
+        # A claim and a settlement wait for three answers of the database each. If each handler thread holds the GIL for
+        # 5 ms, two workers with short jobs starve while their slots are busy.
         sys.setswitchinterval(SWITCH_INTERVAL)
     numbers = [getattr(signal, name) for name in NAMES if hasattr(signal, name)]
     hangup = getattr(signal, "SIGHUP", None)
-    if hangup is not None and signal.getsignal(hangup) is signal.SIG_DFL:  # not under nohup, or if the program has a use for it
+    # SIGHUP is left alone under nohup, or if the program handles it.
+    if hangup is not None and signal.getsignal(hangup) is signal.SIG_DFL:
         numbers.append(hangup)
     received: list[int] = []
 
     def handle(number: int, frame: object) -> None:
         # It runs between two bytecodes of this thread, perhaps inside a lock, so it does nothing else.
         received.append(number)
-        # A hangup never counts towards a second signal: a terminal that closes sends two, and systemd may send one with SIGTERM.
+        # A hangup never counts towards a second signal: a terminal that closes sends two, and systemd may send one with
+        # SIGTERM.
         if len(received) == 1 or (number != hangup and len(received) - received.count(hangup or 0) > 1):
             signals.put(number)
 
@@ -75,8 +80,8 @@ def _restore() -> None:
         signal.signal(number, signal.SIG_DFL if handler is None else handler)
 
 
-# The child of a handler that forks gets the program's own signal handlers. Signals are blocked until it has them, as one that came
-# earlier would be lost, and who sent it may wait for the child's end.
+# The child of a handler that forks gets the program's own signal handlers. Signals are blocked until it has them, as
+# one that came earlier would be lost, and its sender may be waiting for the child to exit.
 
 
 def _before_fork() -> None:

@@ -39,7 +39,9 @@ Waiting: TypeAlias = tuple[list[HeldJob], float]
 @dataclass(eq=False)
 class Slots:
     """
-    A slot is whoever calls `take` and then `run`. An async job only starts there, and goes on on an event loop.
+    Runs claimed jobs. A slot is any thread that calls `take` and then `run`.
+
+    An async job only starts in a slot, and continues on an event loop.
     """
 
     _settings: Settings
@@ -151,22 +153,26 @@ class Slots:
         Run what `take` has returned.
 
         Args:
-            wait: also for the end of an async job. A chunk always keeps its slot until all its calls have ended.
+            wait: wait for the end of an async job too. A chunk always keeps its slot until all its calls have ended.
         """
-        (jobs, start_by), host = waiting, self._host
+        jobs, start_by = waiting
+        host = self._host
         held = jobs[0]
-        if (now := self._clock()) > start_by:
-            self._return(jobs)
-        elif held.delivery.name in self._registry.marked_at_start and host.store is not None and (refusal := self._marker.mark(held)):
+        now = self._clock()
+        is_overdue = now > start_by
+        needs_mark = held.delivery.name in self._registry.marked_at_start and host.store is not None
+        refusal = self._marker.mark(held) if needs_mark and not is_overdue else None
+        if refusal:
             self._end(held, refusal)
-        elif not self._start(jobs, now):
+        elif is_overdue or not self._start(jobs, now):
             self._return(jobs)
         elif held.delivery.chunk is not None:
             for member, outcome in zip(jobs, run_chunk(self._registry, jobs, host, host.call), strict=True):
                 self._end(member, outcome)
         else:
             run = HandlerRun(held, host)
-            if wait or held.delivery.name not in self._registry.async_names or not host.start_async(run, start_by, self._end):
+            may_detach = not wait and held.delivery.name in self._registry.async_names
+            if not (may_detach and host.start_async(run, start_by, self._end)):
                 self._end(held, host.call(run))
         self._busy.pop()
         if len(self._busy) <= self._wake_at:
@@ -182,11 +188,13 @@ class Slots:
         """
         Note that a job or a chunk starts. Returns False if it must not.
         """
-        if self._host.is_stopping or not (jobs[0].delivery.chunk is not None or jobs[0].may_start):  # a chunk checks its own members
+        is_chunk = jobs[0].delivery.chunk is not None  # a chunk checks its own members
+        if self._host.is_stopping or not (is_chunk or jobs[0].may_start):
             return False
         for held in jobs:
             held.started = now
-        if self._host.is_stopping:  # again: a worker that stops returns all jobs without `started`, and those must not run
+        # Check again: a stopping worker returns all jobs without `started`, and those must not run.
+        if self._host.is_stopping:
             return False
         for held in jobs:
             if held.delivery.reclaimed_from is not None or self._listeners.kinds:
@@ -198,9 +206,8 @@ class Slots:
         if delivery.reclaimed_from is not None and delivery.chunk in (None, delivery.id):  # one line for a chunk
             until = "" if delivery.held_until is None else f" until {delivery.held_until:%Y-%m-%d %H:%M:%S} UTC"
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
-            log.warning(
-                "job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt, job=delivery
-            )
+            message = "job %d (%s) was held by %s%s, runs again as %s"
+            log.warning(message, *held.label, delivery.reclaimed_from, until, attempt, job=delivery)
         self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
 
     def _end(self, held: HeldJob, outcome: Outcome, share: float | None = None) -> None:
@@ -208,7 +215,7 @@ class Slots:
         Leave a job that has ended to the settler.
 
         Args:
-            share: on the event loop, the part of a slot that it has needed.
+            share: for a job on the event loop, the fraction of a slot that it counts as.
         """
         if outcome is RETURNED:
             with self._guard:
@@ -217,11 +224,13 @@ class Slots:
             held.took = busy_for = self._clock() - held.started
             if self._listeners.kinds:
                 self._listeners.emit_attempted(held.delivery, self._settings.name, outcome, held.took)
-                busy_for = self._clock() - held.started  # or slow listeners would make it prefetch and return the backlog over and over
+                # Count the listeners too, or slow ones would make the worker prefetch and return jobs over and over.
+                busy_for = self._clock() - held.started
             self._run_seconds += busy_for * (share or 1.0)
             self._runs += 1
         if self._in_flight.end(held, outcome):
-            if outcome.committed and not held.delivery.has_followers and share is None:  # listeners must not block an event loop
+            is_on_loop = share is not None  # listeners must not block an event loop
+            if outcome.committed and not held.delivery.has_followers and not is_on_loop:
                 self._reporter.finish([held], Results())
             else:
                 self._ended.put(held)

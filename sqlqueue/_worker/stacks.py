@@ -28,7 +28,10 @@ def handler_stacks(dump: str) -> list[list[Frame]]:
     """
     The frames of each running handler, the innermost first. If none is running, those of every thread.
     """
-    threads = [[Frame(file, int(line), function) for file, line, function in FRAME.findall(part)] for part in dump.split("\n\n")]
+    threads = [
+        [Frame(file, int(line), function) for file, line, function in FRAME.findall(part)]
+        for part in dump.split("\n\n")
+    ]
     handlers = [
         list(takewhile(lambda frame: frame.file not in CALLERS, frames))
         for frames in threads
@@ -39,9 +42,10 @@ def handler_stacks(dump: str) -> list[list[Frame]]:
 
 def summarize(dump: str) -> str:
     """
-    The same in one line, for the log.
+    The result of `handler_stacks` in one line, for the log.
     """
     stacks = (
-        " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames[:MAX_FRAMES]) for frames in handler_stacks(dump)
+        " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames[:MAX_FRAMES])
+        for frames in handler_stacks(dump)
     )
     return "; and at ".join(dict.fromkeys(stacks)) or "an unknown location"

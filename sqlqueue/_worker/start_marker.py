@@ -24,7 +24,7 @@ MAX_GROUP_SIZE = 20  # each size is a statement of its own
 @dataclass(eq=False)
 class StartMarker:
     """
-    One slot at a time writes, for all that wait. So they share a commit, and need one connection.
+    Writes start marks. One slot at a time writes for all that wait, so they share a commit and a connection.
     """
 
     _database: QueueDatabase
@@ -34,22 +34,23 @@ class StartMarker:
 
     def mark(self, held: HeldJob) -> Outcome | None:
         """
-        Returns the task's outcome if it cannot start.
+        Record that a task starts. Returns its outcome if it cannot start.
         """
         held.delivery.is_marked = True  # before the write, whose answer may be lost
         self._waiting[held] = None
         with self._turn:
             if held in self._waiting:
-                others = [other for other in list(self._waiting) if other is not held and other.delivery.token == held.delivery.token]
+                token = held.delivery.token
+                others = [other for other in list(self._waiting) if other is not held and other.delivery.token == token]
                 self._write([held, *others][:MAX_GROUP_SIZE])
         return self._refused.pop(held)
 
     def _write(self, group: list[HeldJob]) -> None:
         database = self._database
         jobs = [held.delivery for held in group]
-        write = partial(database.write, maybe_applied=lambda: None)  # to repeat it does no harm
+        write = partial(database.write, maybe_applied=lambda: None)  # it is idempotent
         refusal = RETURNED
-        marked = set[int]()
+        marked: set[int] = set()
         try:
             if write(partial(mark_all, tables=database.tables, jobs=jobs), autocommit=True):
                 marked = {job.id for job in jobs}

@@ -40,7 +40,13 @@ __all__ = ["check_async_jobs", "check_engines", "check_named_shards", "check_ses
 
 
 def start_up(
-    settings: Settings, database: QueueDatabase, registry: Registry, *, emit: Emit, outages: OutageMonitor, stop: threading.Event
+    settings: Settings,
+    database: QueueDatabase,
+    registry: Registry,
+    *,
+    emit: Emit,
+    outages: OutageMonitor,
+    stop: threading.Event,
 ) -> bool:
     """
     Wait for a database that can be used. Returns False if `stop` was set before.
@@ -65,8 +71,7 @@ def start_up(
 
 def check_sessions(jobs: Sequence[Job[..., Any]], database: QueueDatabase) -> None:
     """
-    Raises:
-        NotTransactional: a handler takes a Session that the worker could not commit.
+    Raise `NotTransactional` if a handler takes a Session that the worker could not commit.
     """
     if any(issubclass(job.signature.session_type or object, Session) for job in jobs):
         database.check_sessions()
@@ -85,8 +90,9 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
         capacity = database.async_pool_capacity()
         if capacity is not None and async_concurrency > capacity:
             log.warning(
-                "async_concurrency is %d, but the engine's pool has %d connections: handlers that open their own sessions may time out "
-                "waiting for one. Lower async_concurrency, raise pool_size, or let them take an AsyncSession as their first parameter",
+                "async_concurrency is %d, but the engine's pool has %d connections: "
+                "handlers that open their own sessions may time out waiting for one. "
+                "Lower async_concurrency, raise pool_size, or let them take an AsyncSession as their first parameter",
                 async_concurrency,
                 capacity,
             )
@@ -94,28 +100,36 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
 
 def check_named_shards(registry: Registry, declared: DeclaredSchedules, shards: Collection[str]) -> None:
     """
-    Routes come one at a time, so only a worker can tell that they contradict each other.
+    Check the shards that schedules and `on_failure` jobs name.
+
+    Routes are added one at a time, so only a starting worker can tell that they contradict each other.
 
     Raises:
         OptionError: a worker would have to push a job on another shard than the one that it names.
     """
     for name, schedule in declared.by_name.items():
-        if len(named := declared.shards_of(schedule)) > 1:
+        named = declared.shards_of(schedule)
+        if len(named) > 1:
             raise OptionError(f"shard: schedule {name} and its jobs name different shards")
         if named.difference(shards):
             raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
-    for job in registry.jobs() if shards else ():
+    if not shards:
+        return
+    for job in registry.jobs():
         if (target := registry.handler_options(job.name).on_failure) is not None:
-            own, its = (registry.push_options(declared.name, NO_PUSH_OPTIONS).shard for declared in (job, target))
-            if its not in (None, own):
+            job_shard = registry.push_options(job.name, NO_PUSH_OPTIONS).shard
+            target_shard = registry.push_options(target.name, NO_PUSH_OPTIONS).shard
+            if target_shard not in (None, job_shard):
                 raise OptionError(
-                    f"{job.name}: on_failure is {target.name}, which names shard {its}, but is pushed on the shard of the failed job. "
-                    "Name that shard for both, or for neither"
+                    f"{job.name}: on_failure is {target.name}, which names shard {target_shard}, "
+                    "but is pushed on the shard of the failed job. Name that shard for both, or for neither"
                 )
 
 
 def check_engines(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> None:
     """
+    Check that the shard's engine and the handlers' sessions connect to the right tables.
+
     Raises:
         OptionError: another shard has the same tables.
         NotTransactional: the sessions of handlers lead to another database.
@@ -126,23 +140,27 @@ def check_engines(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> Non
 
 def _check_factory(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> None:
     """
-    A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So write a row, and look for it through that engine.
+    Check that the session factory connects to the queue's database.
+
+    Its URL may be a pooler's, and proves nothing. So write a row, and look for it through the factory's engine.
 
     Raises:
         NotTransactional: it leads to another database.
     """
-    kinds = {is_async_type(kind) for job in jobs if (kind := job.signature.session_type) is not None}
+    kinds = {is_async_type(job.signature.session_type) for job in jobs if job.signature.session_type is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
         if engine is None or database.likeness(engine) >= Likeness.LOGIN:  # the first job finds other connect_args
             continue
         # After an error each job checks for itself.
         with marked(database) as sees_mark, ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):
-            if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
+            probe = consumer_engine(engine) if engine.dialect.is_async else engine
+            if probe is not engine:
                 cleanup.callback(probe.dispose)
             with probe.connect() as connection:
                 if not sees_mark(connection):
                     remedy = "leave it without a bind" if database.shard else "bind it to the queue's database"
-                    raise NotTransactional(f"{leads_elsewhere(database, engine)}, so handlers could not complete their jobs: {remedy}")
+                    problem = leads_elsewhere(database, engine)
+                    raise NotTransactional(f"{problem}, so handlers could not complete their jobs: {remedy}")
             database.recognize(engine)
 
 
@@ -163,15 +181,18 @@ def _check_server(database: QueueDatabase) -> None:
 
 def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     """
-    Returns what kind of database it is.
+    Check the tables' version and columns. Returns a description of the database for the log.
     """
     version = table_version(connection, tables)
     if version == 0:  # also after an interrupted upgrade, when all columns may be there
-        raise UnusableDatabase(f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}")
+        raise UnusableDatabase(
+            f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}"
+        )
     if defects := find_defects(connection, tables, version):
         log.warning("%s: %s", "; ".join(map(str, defects)), HOW_TO_REPAIR)
     if version is not None and version < migrations.VERSION:
-        log.warning("the tables have version %d, the next release needs %d: %s", version, migrations.VERSION, HOW_TO_MIGRATE)
+        message = "the tables have version %d, the next release needs %d: %s"
+        log.warning(message, version, migrations.VERSION, HOW_TO_MIGRATE)
     if version is None or version >= 3:  # older tables lack some of the columns
         for table in tables.of_version(version or migrations.VERSION):
             connection.execute(sa.select(table).where(sa.false()))
@@ -181,7 +202,8 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
 def _announce(settings: Settings, registry: Registry, label: str) -> None:
     queues = settings.queues
     names = ", ".join([f"{name}={weight}" for name, weight in settings.weights.items()] or queues)
-    watched = f"{'queue' if len(queues) == 1 else 'queues'} {names}" if queues else "all queues"
+    noun = "queue" if len(queues) == 1 else "queues"
+    watched = f"{noun} {names}" if queues else "all queues"
     line = f"sqlqueue {__version__}: {label}, {watched}, {settings.concurrency} at once, worker {settings.name}"
     others = sorted(set(registry.queues()) - set(queues)) if queues else []
     if others:
@@ -192,4 +214,7 @@ def _announce(settings: Settings, registry: Registry, label: str) -> None:
         log.warning("%s; %s", *GEVENT_LIMITS)
     if strays := registry.stray_routes():
         names = ", ".join(strays)
-        log.warning("queue.route() was given names that no job here has: %s; correct them, or import the modules of these jobs", names)
+        log.warning(
+            "queue.route() was given names that no job here has: %s; correct them, or import the modules of these jobs",
+            names,
+        )

@@ -44,14 +44,16 @@ class Steering:
 
     def run(self) -> float | None:
         """
-        Returns the seconds until the next run, if that has to come sooner than usual.
+        Read and apply the controls. Returns the seconds until the next run, if that has to come sooner than usual.
         """
         database = self._database
         tables = self._database.tables
         controls = database.read(lambda connection: list_controls(connection, tables))
-        if self._finder.pause(paused := paused_queues(controls)):
+        paused = paused_queues(controls)
+        if self._finder.pause(paused):
             self._wake()
-        self._in_flight.cancel({(int(name.removeprefix(CANCEL)), token) for name, token in controls.items() if name.startswith(CANCEL)})
+        cancelled = [name for name in controls if name.startswith(CANCEL)]
+        self._in_flight.cancel({(int(name.removeprefix(CANCEL)), controls[name]) for name in cancelled})
         if terminated := {name.removeprefix(TERMINATE) for name in controls if name.startswith(TERMINATE)}:
             self._terminate(terminated)
         if self._has_polled and controls.get(RESTART) != self._asked:
@@ -68,9 +70,10 @@ class Steering:
 
     def _terminate(self, keys: set[str]) -> None:
         """
-        Cancel the revoked tasks that run here. Whoever has revoked them does not know their jobs.
+        Cancel the revoked tasks that run here. The process that revoked them does not know their job ids.
         """
         for held in self._in_flight.running():
             with suppress(LockTimeout):  # the next run tries again
-                if not (held.lost or keys.isdisjoint(revocation_keys(held.delivery))) and self._cancel(held.delivery.id):
+                is_revoked = not held.lost and not keys.isdisjoint(revocation_keys(held.delivery))
+                if is_revoked and self._cancel(held.delivery.id):
                     held.cancel()

@@ -70,10 +70,12 @@ class Supervisor:
         self._aborted_because: str | None = None
         self._error: BaseException | None = None
         self._stuck: set[HeldJob] = set()
-        make_host = partial(WorkerHost, find_loader=find_loader, task=host, loop=loop, fail=self.fail, on_stuck=self._note_stuck)
-        self.services = services = Services(
-            settings, parts, Environment(new_wakeup=SocketWakeup), make_host=make_host, patience=patience, restart=self._restart
+        make_host = partial(
+            WorkerHost, find_loader=find_loader, task=host, loop=loop, fail=self.fail, on_stuck=self._note_stuck
         )
+        environment = Environment(new_wakeup=SocketWakeup)
+        services = Services(settings, parts, environment, make_host=make_host, patience=patience, restart=self._restart)
+        self.services = services
         self._claiming = self._thread("claim", self._claim)
         self._settling = self._thread("settle", self._settle)
         self._renewing = self._thread("renew", partial(self._repeat, services.renewer.step))
@@ -144,7 +146,9 @@ class Supervisor:
 
     def stop(self, reason: str, abort: bool = False) -> None:
         """
-        Claim nothing more, return the jobs that wait for a slot, and let the running ones finish. With `abort`, return those too.
+        Claim nothing more, return the jobs that wait for a slot, and let the running ones finish.
+
+        With `abort`, return those too.
         """
         self._asked_at = min(self._asked_at, time.monotonic())
         self.services.stop(reason)
@@ -156,15 +160,18 @@ class Supervisor:
 
     def fail(self, error: BaseException) -> None:
         """
-        End the worker with this error: an idle worker that only looks alive is worse.
+        Stop the worker with this error, rather than let it idle and look alive.
         """
         self._error = self._error or error
         self._main.wake()
 
     def _check_connecting(self) -> None:
-        engine, source = self._database.engine, self._database.source  # which raises without a database or its driver
-        if isinstance(source, Engine) and source.dialect.is_async and (kind := database_of(engine.dialect)).locks_rows:
-            check_copying(engine, kind, source)
+        engine = self._database.engine  # raises if there is no database, or its driver is missing
+        source = self._database.source
+        if isinstance(source, Engine) and source.dialect.is_async:
+            kind = database_of(engine.dialect)
+            if kind.locks_rows:
+                check_copying(engine, kind, source)
 
     def _restart(self) -> None:
         if self._is_embedded:
@@ -173,7 +180,8 @@ class Supervisor:
             self.stop("restart")
 
     def _note_stuck(self, delivery: Delivery) -> None:
-        if self._settings.exit_on_stuck and (held := self.services.in_flight.get(delivery.id)) is not None:
+        held = self.services.in_flight.get(delivery.id)
+        if self._settings.exit_on_stuck and held is not None:
             self._stuck.add(held)
             self.stop(f"job {delivery.id} ({delivery.name}) is stuck")
 
@@ -227,7 +235,8 @@ class Supervisor:
         try:
             while isinstance(action := self._decide(), shutdown.KeepRunning):
                 self._main.sleep(action.seconds)
-                services.renewer.expire_unconfirmed(time.monotonic())  # here too: the thread that renews may be waiting for an answer
+                # Done here too, because the renewer's thread may be waiting for the database.
+                services.renewer.expire_unconfirmed(time.monotonic())
                 services.outages.check()
             if isinstance(action, shutdown.HandBack):
                 self._hand_back(action.why)
@@ -243,8 +252,10 @@ class Supervisor:
     def _decide(self) -> shutdown.KeepRunning | shutdown.HandBack | shutdown.Close:
         is_claiming = self._claiming.is_alive()  # first, as it may add jobs
         jobs = len([held for held in self.services.in_flight.all() if held not in self._stuck])
-        situation = shutdown.Situation(is_claiming, jobs, self._asked_at, self._aborted_because, self._error is not None)
-        return shutdown.decide(time.monotonic(), situation, lease=self._settings.lease, timeout=self._settings.shutdown_timeout)
+        has_failed = self._error is not None
+        situation = shutdown.Situation(is_claiming, jobs, self._asked_at, self._aborted_because, has_failed)
+        settings = self._settings
+        return shutdown.decide(time.monotonic(), situation, lease=settings.lease, timeout=settings.shutdown_timeout)
 
     def _hand_back(self, why: str) -> None:
         running = [held for held in self.services.in_flight.running() if held not in self._stuck]
@@ -255,7 +266,9 @@ class Supervisor:
 
     def _close(self, is_clean: bool) -> None:
         """
-        Write the outcomes of jobs that have ended, and end the threads. Threads of handlers may go on if their jobs have not ended.
+        Write the outcomes of jobs that have ended, and end the threads.
+
+        Threads of handlers may go on if their jobs have not ended.
         """
         services = self.services
         until = time.monotonic() + GRACE
@@ -268,7 +281,8 @@ class Supervisor:
         if self._claiming.is_alive():  # it may be adding jobs
             self._claiming.join(max(until - time.monotonic(), 0.0))
         if not self._settling.is_alive():
-            (last_try := self._thread("settle", services.settler.settle_rest)).start()
+            last_try = self._thread("settle", services.settler.settle_rest)
+            last_try.start()
             last_try.join(max(until - time.monotonic(), LAST_SETTLE_SECONDS))
         for held in services.in_flight.all():
             log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
@@ -280,7 +294,11 @@ class Supervisor:
         self._database.stop_watching()
 
 
-def _step_while(condition: Callable[[], bool], step: Callable[[float], float], sleep: Callable[[float], object]) -> None:
+def _step_while(
+    condition: Callable[[], bool], step: Callable[[float], float], sleep: Callable[[float], object]
+) -> None:
     while condition():
-        if (pause := step(time.monotonic()) - time.monotonic()) > 0 and condition():
+        next_step = step(time.monotonic())
+        pause = next_step - time.monotonic()
+        if pause > 0 and condition():
             sleep(pause)

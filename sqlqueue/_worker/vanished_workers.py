@@ -1,7 +1,8 @@
 """
 Cleans up after workers whose heartbeat has stopped.
 
-A host that vanishes closes no connection, so the server keeps the transactions of its handlers, with their locks, for hours.
+A host that vanishes closes no connection, so the server keeps the transactions of its handlers, with their locks, for
+hours.
 """
 
 from __future__ import annotations
@@ -22,15 +23,16 @@ from .outages import UNHEALTHY_AFTER
 
 __all__ = ["VanishedWorkers"]
 
-WATCHED_FOR = HEARTBEAT_SECONDS * 3 / 2  # after an outage all heartbeats are old, and each worker gets time for its next one, with jitter
+# After an outage all heartbeats are old, and each worker gets time for its next one, with jitter.
+WATCHED_FOR = HEARTBEAT_SECONDS * 3 / 2
 SUSPECT_POLL_SECONDS = 2.0
 
 
 @dataclass(eq=False)
 class VanishedWorkers:
     """
-    Ends a session when its worker's heartbeat has stopped, all leases of that worker have expired, and the session is silent too. An
-    expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
+    Ends a session when its worker's heartbeat has stopped, all leases of that worker have expired, and the session is
+    silent too. An expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
     """
 
     _name: str
@@ -44,7 +46,7 @@ class VanishedWorkers:
 
     def run(self) -> float | None:
         """
-        Returns the seconds until the next run, while a worker is under suspicion.
+        Check for overdue heartbeats. Returns the seconds until the next run, while a worker is under suspicion.
         """
         database = self._database
         before = self._seen
@@ -54,11 +56,13 @@ class VanishedWorkers:
         if any(name == self._name for name, _ in overdue):  # nobody can write a heartbeat while a backup blocks writes
             return SUSPECT_POLL_SECONDS
         now = self._clock()
-        seen = {beat: before.get(beat, now) if now - began < WATCHED_FOR else now for beat in overdue}  # that wait was an outage too
+        was_slow = now - began >= WATCHED_FOR  # such a slow read counts as an outage, so the watch starts over
+        seen = {beat: now if was_slow else before.get(beat, now) for beat in overdue}
         self._cleared &= seen.keys()
         for beat, age in overdue.items():
-            has_vanished = age >= DEAD_AFTER or (age >= UNHEALTHY_AFTER and now - seen[beat] >= WATCHED_FOR)
-            if has_vanished and beat not in self._cleared and self._clear(beat[0], may_end=now - seen[beat] >= WATCHED_FOR):
+            is_confirmed = now - seen[beat] >= WATCHED_FOR
+            has_vanished = age >= DEAD_AFTER or (age >= UNHEALTHY_AFTER and is_confirmed)
+            if has_vanished and beat not in self._cleared and self._clear(beat[0], may_end=is_confirmed):
                 self._cleared.add(beat)
             if beat in self._cleared and age >= DEAD_AFTER:
                 database.write(partial(delete_dead_worker, tables=database.tables, name=beat[0]))
@@ -67,7 +71,7 @@ class VanishedWorkers:
 
     def _clear(self, worker: str, *, may_end: bool) -> bool:
         """
-        Returns True if there is nothing more that can be done.
+        Try to end a vanished worker's sessions. Returns True if nothing more can be done.
         """
         if not database_of(self._database.engine.dialect).locks_rows:
             return True
@@ -76,17 +80,20 @@ class VanishedWorkers:
         except DATABASE_ERRORS as error:
             if is_temporary(error):
                 raise
-            log.warning("the transactions of the vanished worker %s cannot be ended, see sqlqueue doctor: %s", worker, first_line(error))
+            message = "the transactions of the vanished worker %s cannot be ended, see sqlqueue doctor: %s"
+            log.warning(message, worker, first_line(error))
             return True
 
     def _end_sessions(self, worker: str, *, may_end: bool) -> bool:
         read = self._database.read
         tables = self._database.tables
-        # A worker has one name on all shards, and may be well on another shard of this server.
-        sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence, in_this_database=self._database.shard is not None))
+        # A worker has one name on all shards, and may be healthy on another shard of this server.
+        is_shard = self._database.shard is not None
+        sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence, in_this_database=is_shard))
         silent = [session for session, is_silent in sessions.items() if is_silent]
         if silent and may_end and not read(partial(has_leases, tables=tables, worker=worker)):
             for session in silent:
                 read(partial(end_session, session=session))
-            log.warning("worker %s has vanished: %d of its sessions are ended, so that their locks are released", worker, len(silent))
+            message = "worker %s has vanished: %d of its sessions are ended, so that their locks are released"
+            log.warning(message, worker, len(silent))
         return not sessions

@@ -1,5 +1,5 @@
 """
-Makes a service due before its deadline.
+Wakes a service before its next step is due.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Wakeup:
 
     def clear(self) -> bool:
         """
-        Returns whether it was set.
+        Clear the flag, and return whether it was set.
         """
         if not self.is_set:
             return False
@@ -53,7 +53,7 @@ class SocketWakeup(Wakeup):
         Sleep until `set` is called, at most `timeout` seconds. It may end early.
         """
         self.socket.settimeout(None if timeout == math.inf else timeout)
-        with contextlib.suppress(OSError):  # nobody has called it
+        with contextlib.suppress(OSError):  # the wait has timed out
             self.socket.recv(4096)
 
     @staticmethod

@@ -82,32 +82,36 @@ class Worker:
 
     Args:
         queue: the queue to take jobs from. If it has shards, each gets a worker of its own with these options.
-        queues: the names of the queues to take jobs from, in order of precedence. Or their weights: with `{"high": 3, "default": 1}`
-            three starts of four go to `high` while both have jobs. Without it the worker takes jobs from all queues, also from new ones:
-            the highest priority first, then the job that has been due for longest.
+        queues: the names of the queues to take jobs from, in order of precedence. Or their weights: with
+            `{"high": 3, "default": 1}` three starts of four go to `high` while both have jobs. Without it the worker
+            takes jobs from all queues, also from new ones: the highest priority first, then the job that has been due
+            for longest.
         concurrency: how many jobs run at once, each in a thread.
-        async_concurrency: how many jobs run at once if they are `async def`, on one event loop. This number includes the jobs in threads,
-            so it is at least `concurrency`. The default is 100.
+        async_concurrency: how many jobs run at once if they are `async def`, on one event loop. This number includes
+            the jobs in threads, so it is at least `concurrency`. The default is 100.
         lease: how long a claim lasts, in seconds or as a timedelta. The worker renews it while the job runs.
         stop_when_empty: stop when no job is due and none runs here.
         max_jobs: stop after this many jobs.
         max_time: stop claiming after this many seconds.
         max_memory: stop when the process uses more than this many MiB.
         wait_for_database: how many seconds `run()` waits for the database at the start.
-        shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are returned to the queue, due
-            in 5 s, and have used no attempt. Async handlers are cancelled. Without it the worker waits as long as they take.
-        poll_max: the longest pause between two polls of empty queues, in seconds. The pauses are short after a job, and end when the next
-            known job is due.
-        notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only poll.
-        force_listen: on PostgreSQL, listen for pushes also through a proxy that looks like a pooler. Only for one that gives each
-            connection its own session of the server, such as PgBouncer in session mode.
-        exit_on_stuck: stop when a handler does not react to its timeout for 30 s. Other jobs finish first. The stuck job has used an
-            attempt, and runs again when its lease ends. In the main thread, `run()` also ends the process with exit code 1 when a
-            handler has held the GIL for longer than the lease.
+        shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are
+            returned to the queue, due in 5 s, and have used no attempt. Async handlers are cancelled. Without it the
+            worker waits as long as they take.
+        poll_max: the longest pause between two polls of empty queues, in seconds. The pauses are short after a job, and
+            end when the next known job is due.
+        notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only
+            poll.
+        force_listen: on PostgreSQL, listen for pushes also through a proxy that looks like a pooler. Only for one that
+            gives each connection its own session of the server, such as PgBouncer in session mode.
+        exit_on_stuck: stop when a handler does not react to its timeout for 30 s. Other jobs finish first. The stuck
+            job has used an attempt, and runs again when its lease ends. In the main thread, `run()` also ends the
+            process with exit code 1 when a handler has held the GIL for longer than the lease.
         isolated: run every handler in a child process, except for chunked ones and jobs with `isolated=False`.
-        max_child_memory: replace a child process that uses more than this many MiB after a job. The default is `max_memory`.
-        queue_factory: a top-level function that returns the configured queue in a child process. Needed for isolated jobs if importing
-            their modules does not set the queue up.
+        max_child_memory: replace a child process that uses more than this many MiB after a job. The default is
+            `max_memory`.
+        queue_factory: a top-level function that returns the configured queue in a child process. Needed for isolated
+            jobs if importing their modules does not set the queue up.
 
     Example:
         `Worker(queue, ["high", "default"], concurrency=4).run()`
@@ -135,7 +139,8 @@ class Worker:
         max_child_memory: int | None = None,
         queue_factory: Callable[[], Queue] | None = None,
     ) -> None:
-        for option, value in (("notify", notify), ("force_listen", force_listen), ("exit_on_stuck", exit_on_stuck), ("isolated", isolated)):
+        flags = {"notify": notify, "force_listen": force_listen, "exit_on_stuck": exit_on_stuck, "isolated": isolated}
+        for option, value in flags.items():
             if type(value) is not bool:
                 raise OptionError(f"{option} must be True or False")
         if force_listen and not notify:
@@ -151,15 +156,19 @@ class Worker:
         self.max_time: float | None = None if max_time is None else seconds(max_time, "max_time")
         self.max_memory: int | None = None if max_memory is None else check_integer(max_memory, "max_memory")
         self.wait_for_database: float = seconds(wait_for_database, "wait_for_database")
-        self.shutdown_timeout: float | None = None if shutdown_timeout is None else seconds(shutdown_timeout, "shutdown_timeout")
-        self.poll_max: float | None = (
-            None if poll_max is None else seconds(poll_max, "poll_max", minimum=SHORTEST_POLL, maximum=LONGEST_POLL)
-        )
+        self.shutdown_timeout: float | None = None
+        if shutdown_timeout is not None:
+            self.shutdown_timeout = seconds(shutdown_timeout, "shutdown_timeout")
+        self.poll_max: float | None = None
+        if poll_max is not None:
+            self.poll_max = seconds(poll_max, "poll_max", minimum=SHORTEST_POLL, maximum=LONGEST_POLL)
         self.notify = notify
         self.force_listen = force_listen
         self.exit_on_stuck = exit_on_stuck
         self.isolated = isolated
-        self.max_child_memory: int | None = None if max_child_memory is None else check_integer(max_child_memory, "max_child_memory")
+        self.max_child_memory: int | None = None
+        if max_child_memory is not None:
+            self.max_child_memory = check_integer(max_child_memory, "max_child_memory")
         self._queue_factory = check_factory(queue_factory)
         self.name: str = f"{host_name()}:{secrets.token_hex(3)}"
         self.summary: Summary | None = None
@@ -172,8 +181,10 @@ class Worker:
     @property
     def status(self) -> str:
         """
-        "running", for a health check. Otherwise "starting", "stopping" or "stopped", or what keeps it from working: "no database: …"
-        while it waits for one that can be used, "stopped: …" after an error. With shards, those that do not run are named.
+        The worker's state, for a health check: "starting", "running", "stopping" or "stopped".
+
+        It is "no database: …" while the worker waits for a usable database, and "stopped: …" after an error. With
+        shards, it names those that are not running.
         """
         if (run := self._running) is None:
             return "stopped" if self._error is None else f"stopped: {self._error}"
@@ -181,11 +192,13 @@ class Worker:
 
     def run(self) -> int:
         """
-        Run jobs until a limit, a signal or `stop()`. Returns the exit code: 0, or 1 if running jobs were returned to the queue.
+        Run jobs until a limit, a signal or `stop()`.
 
-        In the main thread it catches SIGTERM, SIGINT and SIGQUIT. It also keeps the garbage collector away from objects that exist already,
-        and lowers the GIL's switch interval (`sys.setswitchinterval`). After a 1 some handlers are still running in their threads. End the
-        process with `os._exit`, which does not wait for them.
+        Returns the exit code: 0, or 1 if running jobs were returned to the queue. In that case some handlers are still
+        running in their threads. End the process with `os._exit`, which does not wait for them.
+
+        In the main thread it catches SIGTERM, SIGINT and SIGQUIT. It also excludes existing objects from garbage
+        collection (`gc.freeze`), and lowers the GIL's switch interval (`sys.setswitchinterval`).
 
         Raises:
             UnusableDatabase: the database cannot be used.
@@ -206,11 +219,13 @@ class Worker:
 
     def start(self) -> None:
         """
-        Run in a thread of its own, inside another program. That program handles the signals. If the database cannot be used, the worker
-        waits for it without an end, and says so in `status` and in the log.
+        Run in a thread of its own, inside another program.
 
-        Async handlers run on an event loop of the worker's, with separate connection pools. In an asyncio program use `async with`
-        instead: then they run on the program's loop, and can share its engines and HTTP clients.
+        That program handles the signals. If the database cannot be used, the worker waits for it indefinitely, and says
+        so in `status` and in the log.
+
+        Async handlers run on an event loop of the worker's, with separate connection pools. In an asyncio program use
+        `async with` instead: then they run on the program's loop, and can share its engines and HTTP clients.
 
         Raises:
             RuntimeError: it is running already.
@@ -239,8 +254,9 @@ class Worker:
         """
         Stop claiming, let running jobs finish and settle, and wait for that at most `timeout` seconds.
 
-        From a job, a listener or the event loop of async handlers it only asks. Before the first `run()` it lets that one end at once.
-        Whether a worker that was started with `start()` had stopped by itself before, `status` tells.
+        When called from a job, a listener or the event loop of async handlers, it does not wait. When called before the
+        first `run()`, that run ends at once. After `start()`, check `status` to see whether the worker stopped by
+        itself.
         """
         if (run := self._running) is None:
             self._stopped_early = not self._has_run
@@ -267,7 +283,9 @@ class Worker:
             run.supervisor.stop("asked to")
             # Not in the loop's default executor, which the running handlers may need to finish.
             with contextlib.closing(BlockingCalls(1)) as calls:
-                await calls.run(run.finished.wait, on_cancel=partial(run.supervisor.stop, "the shutdown was cancelled", abort=True))
+                await calls.run(
+                    run.finished.wait, on_cancel=partial(run.supervisor.stop, "the shutdown was cancelled", abort=True)
+                )
 
     def _needs_this_loop(self, run: _Run) -> bool:
         """
@@ -285,11 +303,14 @@ class Worker:
 
     def _begin(self, patience: float, host: asyncio.Task[None] | None = None, *, once: bool = False) -> _Run:
         if QueueLoader.is_loading:
-            raise RegistrationError('the process of an isolated job imports your script: run the worker under if __name__ == "__main__":')
+            raise RegistrationError(
+                'the process of an isolated job imports your script: run the worker under if __name__ == "__main__":'
+            )
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._current = run = _Run(self._new_supervisor(patience, host, once), host)
+            run = _Run(self._new_supervisor(patience, host, once), host)
+            self._current = run
         self.summary = self._error = None
         if self._stopped_early:
             run.supervisor.stop("asked to")
@@ -300,7 +321,9 @@ class Worker:
     def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> Supervisor | AllShards:
         def make(queue: Queue, **options: Any) -> Supervisor:
             find_loader = partial(QueueLoader.of, queue, self._queue_factory)
-            return Supervisor(settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options)
+            return Supervisor(
+                settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options
+            )
 
         parts = parts_of(self.queue)
         is_embedded = math.isinf(patience)
@@ -353,7 +376,8 @@ def check_jobs(worker: Worker) -> None:
     Import the jobs, and check that their sessions can be opened and their shards fit.
     """
     parts = parts_of(worker.queue)
-    (registry := parts.registry).load()
+    registry = parts.registry
+    registry.load()
     for database in [parts_of(shard).database for shard in parts.shards.values()] or [parts.database]:
         check_sessions(registry.jobs(worker.queues), database)
         check_async_jobs(registry.async_jobs(worker.queues), database, worker.async_concurrency)
@@ -368,5 +392,7 @@ def _async_count(given: int | None, concurrency: int) -> int:
     if given is None:
         return max(DEFAULT_ASYNC, concurrency)
     if check_integer(given, "async_concurrency", most=MAX_ASYNC) < concurrency:
-        raise OptionError(f"async_concurrency must be at least the concurrency, {concurrency}: async jobs may take all slots")
+        raise OptionError(
+            f"async_concurrency must be at least the concurrency, {concurrency}: async jobs may take all slots"
+        )
     return given

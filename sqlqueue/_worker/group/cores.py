@@ -31,13 +31,16 @@ def usable_cores() -> int:
 
 def _quota_files() -> Iterator[list[Path]]:
     """
-    The files with quota and period, for this process's cgroup and all above it. A container may see its own as the root.
+    The files with quota and period, for this process's cgroup and all above it.
+
+    A container may see its own as the root.
     """
     yield [CGROUPS / "cpu.max"]
     with contextlib.suppress(OSError, ValueError):
         for line in OWN_CGROUPS.read_text().splitlines():
             _, controllers, path = line.split(":", 2)
-            for group in ((own := Path(path.lstrip("/"))), *own.parents):
+            own = Path(path.lstrip("/"))
+            for group in (own, *own.parents):
                 if not controllers:  # cgroup v2
                     yield [CGROUPS / group / "cpu.max"]
                 elif "cpu" in controllers.split(","):

@@ -22,16 +22,18 @@ from .member import Member
 __all__ = ["Group"]
 
 POLL_SECONDS = 0.1
-SUSPENDED_AFTER = 5 * POLL_SECONDS  # after a longer poll this process was suspended itself, probably along with its workers
+# A longer poll means that this process was suspended, probably along with its workers.
+SUSPENDED_AFTER = 5 * POLL_SECONDS
 FIRST_BACKOFF = 0.5
 MAX_BACKOFF = 30.0
-STABLE_SECONDS = 2 * MAX_BACKOFF  # a worker that has lived this long crashes less often than the backoff allows, and resets it
+# A worker that has lived this long crashes less often than the backoff allows, and resets it.
+STABLE_SECONDS = 2 * MAX_BACKOFF
 WRONG_USAGE = 2
 
 
 class Group:
     """
-    Runs no jobs and never waits for the database, so it always reacts to signals.
+    Supervises worker processes. It runs no jobs and never waits for the database, so it always reacts to signals.
 
     Args:
         shards: empty if there are none, or they are not known yet.
@@ -56,9 +58,9 @@ class Group:
         self._on_event = on_event
         self._members: list[Member] = []
         self._vacancies = [(0.0, 0, shard) for shard in shards or (None,)] * processes
-        """For each missing worker: when to start it, how many of its predecessors have crashed in a row, and its shard."""
+        """For each missing worker: when to start it, how many of its predecessors crashed in a row, and its shard."""
         self._untried_shards = set(shards)
-        """Those for which no worker has failed yet."""
+        """The shards on which no worker has failed yet."""
         self._main = MainThread(self._stop)
         self._changes: SimpleQueue[str] = SimpleQueue()
         self._has_started = self._is_stopping = self._knows_shards = False
@@ -79,7 +81,8 @@ class Group:
             try:
                 while self._members or self._vacancies:
                     self._fill_vacancies()
-                    wait([member.process.channel.fileno() for member in self._members if not member.has_hung_up], POLL_SECONDS)
+                    channels = [member.process.channel.fileno() for member in self._members if not member.has_hung_up]
+                    wait(channels, POLL_SECONDS)
                     self._main.sleep(0)
                     self._reload_if_changed()
                     now = time.monotonic()
@@ -102,12 +105,15 @@ class Group:
         for vacancy in [vacancy for vacancy in self._vacancies if vacancy[0] <= time.monotonic()]:
             self._vacancies.remove(vacancy)
             _, crashes, shard = vacancy
+            title = f"sqlqueue worker of shard {shard}" if shard else "sqlqueue worker"
             try:
-                process = ChildProcess(partial(self._work, shard), "sqlqueue worker" + (f" of shard {shard}" if shard else ""))
+                process = ChildProcess(partial(self._work, shard), title)
             except OSError as error:
                 self._back_off(f"a worker process could not be started: {error}", crashes, shard)
             else:
-                self._members.append(Member(process, lease=self._settings.lease, on_event=self._on_event, crashes=crashes, shard=shard))
+                lease = self._settings.lease
+                member = Member(process, lease=lease, on_event=self._on_event, crashes=crashes, shard=shard)
+                self._members.append(member)
 
     def _reload_if_changed(self) -> None:
         while not self._changes.empty() and not self._is_stopping:
@@ -134,7 +140,8 @@ class Group:
                 self._handle_exit(member, code)
 
     def _handle_exit(self, member: Member, code: int) -> None:
-        what = f"worker process {member.process.pid} {describe_exit(code)}{'' if member.error is None else f': {member.error}'}"
+        detail = "" if member.error is None else f": {member.error}"
+        what = f"worker process {member.process.pid} {describe_exit(code)}{detail}"
         shard = member.shard
         what = what if shard is None else f"shard {shard}: {what}"
         if self._is_stopping:
@@ -143,9 +150,8 @@ class Group:
                 self._exit_code = self._exit_code or 1
         elif member.found_shards:
             if not self._knows_shards:
-                count = len(member.found_shards)
-                each = self._processes
-                log.info("the queue has shards: supervising %d worker processes in all, %d for each shard", count * each, each)
+                message = "the queue has shards: supervising %d worker processes in all, %d for each shard"
+                log.info(message, len(member.found_shards) * self._processes, self._processes)
             self._knows_shards = True
             self._vacancies += [(0.0, 0, name) for name in member.found_shards]
             self._untried_shards.update(member.found_shards)
@@ -158,12 +164,15 @@ class Group:
         elif self._reloads and code == WRONG_USAGE and not member.has_started:
             log.error("%s; waiting for a file to change", what)
             self._vacancies.append((math.inf, 0, shard))
-        elif shard is not None and self._settings.stop_when_empty and not member.has_started:  # the others finish their work
-            self.error, self._exit_code = f"shard {shard}: {member.error}" if member.error else what, max(code, 1)
+        elif shard is not None and self._settings.stop_when_empty and not member.has_started:
+            # The workers of the other shards finish their work.
+            self.error = f"shard {shard}: {member.error}" if member.error else what
+            self._exit_code = max(code, 1)
         elif self._has_started or self._reloads or self._others_may_start(shard):
             self._back_off(what, member.crashes if time.monotonic() - member.since < STABLE_SECONDS else 0, shard)
         else:  # a wrong setting: fail as a single worker would
-            self.error, self._exit_code = member.error or what, max(code, 1)
+            self.error = member.error or what
+            self._exit_code = max(code, 1)
             self._stop("error")
 
     def _others_may_start(self, failed: str | None) -> bool:

@@ -17,7 +17,8 @@ from .messages import Ended, Failed, Heartbeat, Shards, Stop
 
 __all__ = ["Member"]
 
-EXIT_SECONDS = 4 * GRACE  # a stopping worker waits for its last claim, its last outcomes, its event loop, and the threads of its jobs
+# A stopping worker waits for its last claim, its last outcomes, its event loop, and the threads of its jobs.
+EXIT_SECONDS = 4 * GRACE
 
 
 class Member:
@@ -29,7 +30,13 @@ class Member:
     """
 
     def __init__(
-        self, process: ChildProcess, *, lease: float, on_event: Callable[[Event], object], crashes: int, shard: str | None
+        self,
+        process: ChildProcess,
+        *,
+        lease: float,
+        on_event: Callable[[Event], object],
+        crashes: int,
+        shard: str | None,
     ) -> None:
         self.process = process
         self.shard = shard
@@ -48,6 +55,8 @@ class Member:
 
     def stop(self, reason: str, timeout: float | None, *, abort: bool = False) -> None:
         """
+        Ask the worker to stop. It is killed if it takes much longer than `timeout`.
+
         Args:
             timeout: how long the worker will wait for its running jobs.
         """
@@ -106,4 +115,5 @@ class Member:
         self._kill_at = min(self._kill_at, time.monotonic() + after + EXIT_SECONDS)
 
     def _log_kill(self, why: str) -> None:
-        log.error("worker process %d %s and is killed; it is at %s", self.process.pid, why, summarize(self.process.stacks()))
+        location = summarize(self.process.stacks())
+        log.error("worker process %d %s and is killed; it is at %s", self.process.pid, why, location)

@@ -15,7 +15,7 @@ class Heartbeat(NamedTuple):
     has_started: bool
     """The worker has found its database and tables."""
     events: list[Event]
-    """Those since the last heartbeat, for the group's metrics."""
+    """The events since the last heartbeat, for the group's metrics."""
 
 
 class Ended(NamedTuple):
@@ -28,7 +28,7 @@ class Failed(NamedTuple):
 
 class Shards(NamedTuple):
     """
-    The application has shards, so each needs a worker in this one's place. The supervising process may not have imported it.
+    Asks to replace this worker with one per shard. The supervising process may not have imported the application.
     """
 
     names: tuple[str, ...]
@@ -36,7 +36,10 @@ class Shards(NamedTuple):
 
 class Stop(NamedTuple):
     """
-    Not a signal: some platforms signal every process of a service, and a worker would count the forwarded signal as the second one.
+    Asks a worker to stop.
+
+    This is not a signal, because some platforms signal every process of a service, and a worker would count the
+    forwarded signal as the second one.
     """
 
     reason: str

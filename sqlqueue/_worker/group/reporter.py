@@ -28,7 +28,9 @@ class Reporter:
         forwarded: the kinds of events that the supervising process wants.
     """
 
-    def __init__(self, channel: Channel, worker: Worker, listeners: Listeners, forwarded: Iterable[type[Event]]) -> None:
+    def __init__(
+        self, channel: Channel, worker: Worker, listeners: Listeners, forwarded: Iterable[type[Event]]
+    ) -> None:
         self._channel = channel
         self._worker = worker
         self._events: deque[Event] = deque()

@@ -34,7 +34,9 @@ from .messages import Finished, Loaded
 __all__ = ["serve"]
 
 
-def serve(worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel) -> None:
+def serve(
+    worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel
+) -> None:
     try:
         queue = loader.load()
     except RegistrationError as error:
@@ -70,7 +72,12 @@ def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoo
         return run_delivery(app, run, timeouts=timeouts, loop=loop)
     outcomes: list[Outcome] = []
     in_thread = loop.blocking_calls.run
-    await_on(loop, run_delivery_async(app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts))
+    await_on(
+        loop,
+        run_delivery_async(
+            app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts
+        ),
+    )
     return outcomes[0]
 
 

@@ -1,8 +1,8 @@
 """
 Carries exceptions from a child process to the worker's log.
 
-They are not pickled: many cannot be, and unpickling would run the application's code in the worker. The copy has the class name, message,
-frames and causes of the original, which is what log formatters and error trackers read.
+They are not pickled: many cannot be, and unpickling would run the application's code in the worker. The copy has the
+class name, message, frames and causes of the original, which is what log formatters and error trackers read.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ class PackedError:
     def unpack(self) -> BaseException:
         module, _, name = self.kind.rpartition(".")
         kind = type(name, (ExceptionGroup if self.members else Exception,), {"__module__": module or "builtins"})
-        error: BaseException = kind(self.message, [member.unpack() for member in self.members]) if self.members else kind(self.message)
+        members = [member.unpack() for member in self.members]
+        error: BaseException = kind(self.message, members) if members else kind(self.message)
         for note in self.notes:
             error.add_note(note)
         if self.cause is not None:
@@ -56,7 +57,9 @@ def pack(error: BaseException, depth: int = MAX_DEPTH) -> PackedError:
         ][::-1]
         packed.notes = [note for note in getattr(error, "__notes__", ()) if type(note) is str]
         if depth and isinstance(error, BaseExceptionGroup):
-            packed.message, packed.members = str(error.message), [pack(member, depth - 1) for member in error.exceptions[:MAX_MEMBERS]]
+            members = [pack(member, depth - 1) for member in error.exceptions[:MAX_MEMBERS]]
+            packed.message = str(error.message)
+            packed.members = members
         if depth and error.__cause__ is not None:
             packed.cause = pack(error.__cause__, depth - 1)
         elif depth and error.__context__ is not None and not error.__suppress_context__:
@@ -70,7 +73,9 @@ def traceback_of(frames: Iterable[Frame]) -> TracebackType | None:
     """
     trace = None
     for file, line, function, module in frames:
-        code = _frame_holder.__code__.replace(co_filename=file, co_name=function, co_qualname=function, co_firstlineno=max(line, 0))
+        code = _frame_holder.__code__.replace(
+            co_filename=file, co_name=function, co_qualname=function, co_firstlineno=max(line, 0)
+        )
         trace = TracebackType(trace, FunctionType(code, {"__name__": module})().gi_frame, -1, line)
     return trace
 

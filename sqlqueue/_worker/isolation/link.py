@@ -49,8 +49,10 @@ class WorkerLink(Host):
 
     def next_run(self, while_idle: Callable[[], object]) -> HandlerRun:
         """
+        Wait for the next job from the worker.
+
         Raises:
-            EOFError: there are no more.
+            EOFError: the worker has closed the channel.
         """
         run: Run | None
         while (run := self._channel.receive(IDLE_SECONDS)) is None:
@@ -78,7 +80,7 @@ class WorkerLink(Host):
 
     def send(self, message: object) -> bool:
         """
-        Returns False if the worker is not listening: between jobs, and in a process that the handler has forked.
+        Send a message. Returns False if the worker is not listening: between jobs, and in a fork of the handler.
         """
         if os.getpid() != self.pid:
             return False

@@ -31,8 +31,8 @@ USE_A_FACTORY = "give the Worker a queue_factory, or run «sqlqueue work»"
 class QueueLoader:
     factory: bytes | Callable[[], Queue] = field(repr=False)
     """
-    The application's is pickled, as it may be part of the main script, which has to be imported first. That of the command line is not,
-    so that the child imports it before the current directory can hide a library.
+    Returns the queue. An application's factory is pickled, as it may be in the main script, which has to be imported
+    first. The command line's is not, so that the child imports it before the current directory can hide a library.
     """
     main: dict[str, str]
     """Where that script is, if it is needed."""
@@ -43,6 +43,8 @@ class QueueLoader:
     @classmethod
     def of(cls, queue: Queue, factory: Callable[[], Queue] | None) -> QueueLoader:
         """
+        Work out how a child process can find this queue.
+
         Raises:
             RegistrationError: another process could not find the queue.
         """
@@ -53,23 +55,26 @@ class QueueLoader:
             modules = parts_of(queue).registry.modules()
             module, name = _find_global(queue, modules)
             url = database.source if isinstance(database.source, URL) else None
-            factory = partial(_import_queue, module, name, modules, str(database), url, keyring=parts_of(queue).registry.keyring)
+            keyring = parts_of(queue).registry.keyring
+            factory = partial(_import_queue, module, name, modules, str(database), url, keyring=keyring)
             modules = [module, *modules]
         else:
-            modules = [getattr(factory, "func", factory).__module__]  # of a partial, too
+            modules = [getattr(factory, "func", factory).__module__]  # it may be a partial
             if modules[0].startswith("sqlqueue."):
                 return cls(factory, {}, shard)
         return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {}, shard)
 
     def load(self) -> Queue:
         QueueLoader.is_loading = True
-        if (name := self.main.get("init_main_from_name", "")).endswith(".__main__"):  # which multiprocessing skips
+        name = self.main.get("init_main_from_name", "")
+        if name.endswith(".__main__"):  # multiprocessing would skip such a module
             main = ModuleType("__mp_main__")
             vars(main).update(runpy.run_module(name, run_name="__mp_main__", alter_sys=True))
             sys.modules["__main__"] = sys.modules["__mp_main__"] = main
         else:
             spawn.prepare(self.main)
-        queue = (pickle.loads(self.factory) if isinstance(self.factory, bytes) else self.factory)()
+        factory = pickle.loads(self.factory) if isinstance(self.factory, bytes) else self.factory
+        queue = factory()
         if not isinstance(queue, Queue):
             raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
         parts_of(queue).registry.load()
@@ -83,17 +88,23 @@ def check_factory(factory: Callable[[], Queue] | None) -> Callable[[], Queue] | 
     with suppress(pickle.PicklingError, AttributeError, TypeError):
         if factory is None or (callable(factory) and pickle.dumps(factory)):
             return factory
-    raise OptionError("queue_factory must be a function at the top level of a module, so that a child process can import it")
+    raise OptionError(
+        "queue_factory must be a function at the top level of a module, so that a child process can import it"
+    )
 
 
 def _find_global(queue: Queue, likely: list[str]) -> tuple[str, str]:
     # The main script last: importing it again is most likely to have side effects.
-    for module in (*(name for name in (*likely, *sys.modules) if name not in ("__main__", "__mp_main__")), "__main__"):
-        if type(found := sys.modules.get(module)) is ModuleType:  # a lazy module would load
+    others = [name for name in (*likely, *sys.modules) if name not in ("__main__", "__mp_main__")]
+    for module in (*others, "__main__"):
+        found = sys.modules.get(module)
+        if type(found) is ModuleType:  # inspecting a lazy module would load it
             for name, value in list(vars(found).items()):
                 if value is queue:
                     return module, name
-    raise RegistrationError(f"isolated jobs need a Queue that is a global variable of a module: make it one, {USE_A_FACTORY}")
+    raise RegistrationError(
+        f"isolated jobs need a Queue that is a global variable of a module: make it one, {USE_A_FACTORY}"
+    )
 
 
 def _find_main() -> dict[str, str]:
@@ -101,11 +112,15 @@ def _find_main() -> dict[str, str]:
     if main.__spec__ is not None and main.__spec__.name != "__main__":  # a directory that is run has that name
         return {"init_main_from_name": main.__spec__.name}
     if getattr(main, "__file__", "<stdin>") == "<stdin>":
-        raise RegistrationError("isolated jobs cannot be defined in an interactive session: move them and their Queue to a module")
+        raise RegistrationError(
+            "isolated jobs cannot be defined in an interactive session: move them and their Queue to a module"
+        )
     return {"init_main_from_path": str(main.__file__)}
 
 
-def _import_queue(module: str, name: str, job_modules: list[str], database: str, url: URL | None, *, keyring: Keyring) -> Queue:
+def _import_queue(
+    module: str, name: str, job_modules: list[str], database: str, url: URL | None, *, keyring: Keyring
+) -> Queue:
     queue = getattr(importlib.import_module(module), name, None)
     if not isinstance(queue, Queue):
         raise RegistrationError(f"importing {module} does not create the Queue {name}: {USE_A_FACTORY}")

@@ -1,6 +1,8 @@
 """
-Logging in child processes. Handlers that importing the application sets up work there as they are. A record that finds none goes to the
-worker, whose logging may have been configured later.
+Logging in child processes.
+
+Handlers that importing the application sets up work there as they are. A record that finds none goes to the worker,
+whose logging may have been configured later.
 """
 
 from __future__ import annotations
@@ -25,7 +27,8 @@ class Logged(NamedTuple):
         if self.error is not None:
             error = self.error.unpack()
             record.exc_info = type(error), error, error.__traceback__
-        if (logger := logging.getLogger(record.name)).hasHandlers():
+        logger = logging.getLogger(record.name)
+        if logger.hasHandlers():
             logger.handle(record)
         else:  # not through the logger: an error tracker that hooks into it has seen the record in the child
             _handle(logging.lastResort, record)
@@ -38,6 +41,8 @@ def logger_levels() -> dict[str, int]:
 
 def forward_unhandled(levels: Mapping[str, int], send: Callable[[Logged], bool]) -> None:
     """
+    Apply the worker's log levels, and send it the records that have no handler in this process.
+
     Args:
         send: returns False if the worker is not listening.
     """
@@ -59,7 +64,8 @@ class _Forwarder(logging.Handler):
         except Exception:
             self.handleError(record)
             return
-        attributes["_was_traced"] = tracing.tracer is not None  # then the worker's error tracker must not report it again
+        # If this process has an error tracker, the worker's must not report the record again.
+        attributes["_was_traced"] = tracing.tracer is not None
         error = record.exc_info[1] if record.exc_info else None
         if not self._send(Logged(attributes, None if error is None else pack(error))):
             _handle(self._fallback, record)
@@ -72,7 +78,7 @@ def _handle(handler: logging.Handler | None, record: logging.LogRecord) -> None:
 
 def _plain(value: Any) -> Any:
     """
-    `extra` may hold anything, also what cannot be pickled.
+    Reduce a value to built-in types, because `extra` may hold objects that cannot be pickled.
     """
     if type(value) is dict:
         return {_plain(key): _plain(item) for key, item in value.items()}

@@ -1,7 +1,8 @@
 """
 What a worker and the child process of an isolated job tell each other.
 
-The worker sends a job to an idle child, and after that only answers. So it never blocks on a child whose handler holds the GIL.
+The worker sends a job to an idle child, and after that only answers. So it never blocks on a child whose handler holds
+the GIL.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Run(NamedTuple):
     delivery: tuple[Any, ...]
     """Its fields, which are pickled several times faster than the object."""
     confirmed: float
-    """The monotonic clock is the same for all processes of a host."""
+    """When its lease was last confirmed. The monotonic clock is the same for all processes of a host."""
     wants_all_progress: bool
 
     @classmethod

@@ -44,7 +44,11 @@ class ChildPool:
     """
 
     def __init__(
-        self, settings: Settings, app: QueueParts, find_loader: Callable[[], QueueLoader], fail: Callable[[BaseException], None]
+        self,
+        settings: Settings,
+        app: QueueParts,
+        find_loader: Callable[[], QueueLoader],
+        fail: Callable[[BaseException], None],
     ) -> None:
         self._app = app
         self._worker = settings.name
@@ -61,13 +65,17 @@ class ChildPool:
 
     def is_isolated(self, name: str) -> bool:
         chosen = self._registry.handler_options(name).isolated
-        return self._isolates_all and name not in self._registry.chunk_sizes if chosen is None else chosen
+        if chosen is not None:
+            return chosen
+        return self._isolates_all and name not in self._registry.chunk_sizes
 
     def is_needed(self) -> bool:
         return any(self.is_isolated(name) for names in self._registry.queues().values() for name in names)
 
     def check(self) -> None:
         """
+        Check that child processes can be started.
+
         Raises:
             RegistrationError: a child could not find the queue.
         """
@@ -83,7 +91,8 @@ class ChildPool:
         try:
             child = self._take_idle(held) or self._start(held, host)
         except OSError as error:
-            log.error("job %d (%s) waits, as no process could be started for it: %s", *held.label, error, job=held.delivery)
+            message = "job %d (%s) waits, as no process could be started for it: %s"
+            log.error(message, *held.label, error, job=held.delivery)
             return NO_CHILD
         except RegistrationError as error:
             self._fail(error)
@@ -91,7 +100,10 @@ class ChildPool:
         if child is None:
             return RETURNED
         run = IsolatedRun(self._app, child, held, host)
-        outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start and held.begin() else RETURNED
+        if held.may_start and held.begin():
+            outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds)
+        else:
+            outcome = RETURNED
         if child.is_killed:
             self._end_transaction(held)
         with self._guard:
@@ -114,14 +126,16 @@ class ChildPool:
                 child.kill()
         _dismiss(idle)
         until = time.monotonic() + EXIT_SECONDS
-        while any(held in self._busy for held in busy) and time.monotonic() < until:  # their slots end their transactions
+        # Give the slots time to end the transactions of the killed children.
+        while any(held in self._busy for held in busy) and time.monotonic() < until:
             time.sleep(0.01)
 
     def _end_transaction(self, held: HeldJob) -> None:
         database = self._app.database
         try:
+            is_transactional = self._registry.find(held.delivery.name).signature.session_type is not None
             # A COMMIT is left to finish. Behind a pooler its session is about to be another client's.
-            is_open = self._registry.find(held.delivery.name).signature.session_type is not None and not held.is_committing
+            is_open = is_transactional and not held.is_committing
             if is_open and database_of(database.engine.dialect).locks_rows:
                 database.read(partial(end_marked, lease=held.lease))
         except Exception as error:
@@ -137,7 +151,8 @@ class ChildPool:
     def _take_idle(self, held: HeldJob) -> ChildProcess | None:
         with self._guard:
             while self._idle:
-                if (child := self._idle.pop()).wait() is None:
+                child = self._idle.pop()
+                if child.wait() is None:
                     self._busy[held] = child
                     return child
                 child.close()
@@ -145,9 +160,10 @@ class ChildPool:
 
     def _start(self, held: HeldJob, host: Host) -> ChildProcess | None:
         """
-        Returns None if the worker stops before the child has loaded the application.
+        Start a child. Returns None if the worker stops before the child has loaded the application.
         """
-        child = ChildProcess(partial(serve, self._worker, self._find_loader(), logger_levels(), self._max_memory), "sqlqueue isolated")
+        target = partial(serve, self._worker, self._find_loader(), logger_levels(), self._max_memory)
+        child = ChildProcess(target, "sqlqueue isolated")
         with contextlib.ExitStack() as unless_loaded:
             unless_loaded.callback(child.close)
             if not _await_loading(child, host):

@@ -60,7 +60,7 @@ class IsolatedRun:
 
     def _serve(self) -> Finished | None:
         """
-        Returns None if the child has died or has to be killed.
+        Handle the child's messages until its job has finished. Returns None if it has died or has to be killed.
         """
         kill_at = math.inf
         while (now := time.monotonic()) < kill_at:
@@ -116,7 +116,9 @@ class IsolatedRun:
             error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
             reason = Reason.WORKER_LOST
             is_final = options.on_worker_lost == "fail"
-            if options.on_worker_lost is None and registry.is_task(name := held.delivery.name):
+            name = held.delivery.name
+            if options.on_worker_lost is None and registry.is_task(name):
                 is_final = not cast(Task, registry.find(name)).is_repeated_after_crash
         failure = Failure.from_exception(error.with_traceback(traceback_of(stacks[0] if stacks else ())), reason)
-        return replace(use_attempt(registry, held.delivery, failure, is_final=is_final), error=error, timed_out=timed_out)
+        outcome = use_attempt(registry, held.delivery, failure, is_final=is_final)
+        return replace(outcome, error=error, timed_out=timed_out)

@@ -40,17 +40,22 @@ MAX_GATED_PREFETCH = 300
 MAX_UNSETTLED = 3000  # no claim while so many ended jobs keep their payloads in memory
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because the estimate was wrong
 MIN_SAMPLES = 6
-PLAIN_CLAIM_EVERY = 1.0  # seconds. Prefetching passes over jobs that may not wait, so now and then a claim goes without it
+# Prefetching skips jobs that may not wait, so a claim goes without it at this interval, in seconds.
+PLAIN_CLAIM_EVERY = 1.0
 
 MIN_POLL = 0.02  # seconds from the last job to the next poll
-POLL_GROWTH, NOTIFIED_POLL_GROWTH = 0.025, 0.5  # later intervals, as a part of the time without a job
+POLL_GROWTH = 0.025  # later intervals, as a fraction of the time without a job
+NOTIFIED_POLL_GROWTH = 0.5  # the same while pushes notify
 MAX_NOTIFIED_POLL = 3.0
 NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
-WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY = 0.05, 0.05  # likewise, after a wakeup for nothing
+WAKEUP_DELAY_GROWTH = 0.05  # the pause after a wakeup that found nothing, as a fraction of the time without a job
+MAX_WAKEUP_DELAY = 0.05
 BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
-LOST_RACES = 10  # so many searches in vain after announced claims mean that other workers take the announced jobs
+LOST_RACES = 10  # this many empty searches after announced claims mean that other workers take the announced jobs
 ERROR_PAUSE = 0.5
-RECHECK_BUSY, RECHECK_FREE = 0.1, 1.0  # the longest sleep without and with free slots, for changes that send no wakeup
+# The longest sleep without and with free slots, for changes that send no wakeup.
+RECHECK_BUSY = 0.1
+RECHECK_FREE = 1.0
 
 
 class Mode(Enum):
@@ -63,7 +68,7 @@ class Mode(Enum):
     POLLING = auto()
     """It found fewer jobs than it asked for. As above, and the interval starts over."""
     SATURATED = auto()
-    """It found all that it asked for. Claim when half of the prefetched jobs are gone. Without any, when a slot is free."""
+    """It found all that it asked for. Claim when half of the prefetched jobs are gone, or else when a slot is free."""
     BACKING_OFF = auto()
     """It failed. Claim after a pause that no wakeup shortens."""
 
@@ -84,11 +89,11 @@ class Load(NamedTuple):
     unwritten: int = 0
     """Ended jobs that are about to be settled."""
     unsettled: int = 0
-    """Those, and the ones whose settlement has to be repeated."""
+    """`unwritten`, plus the jobs whose settlement has to be repeated."""
     jobs_left: int = sys.maxsize
-    """Of `max_jobs`."""
+    """How many more jobs `max_jobs` allows."""
     may_return_jobs: bool = False
-    """Some that count for `max_jobs` have not started yet."""
+    """Some jobs that count towards `max_jobs` have not started yet."""
     memory: float = 0.0
     is_listening: bool = False
     """Every push wakes this worker."""
@@ -142,6 +147,8 @@ class WaitToClaim:
 @dataclass(slots=True)
 class ReturnWaiting:
     """
+    Return the prefetched jobs.
+
     Other workers can take the jobs then, and the next claim applies pauses, priorities and cancelled batches afresh.
     """
 
@@ -149,7 +156,7 @@ class ReturnWaiting:
 @dataclass(slots=True)
 class StopListening:
     """
-    Pushes need not pay for notifications to a worker that claims all the time anyway.
+    Stop listening, so that pushes do not pay for notifications to a worker that claims all the time anyway.
     """
 
 
@@ -167,7 +174,11 @@ class ClaimPolicy:
     """
 
     def __init__(
-        self, concurrency: int, max_time: float | None = None, max_memory: int | None = None, poll_max: float | None = None
+        self,
+        concurrency: int,
+        max_time: float | None = None,
+        max_memory: int | None = None,
+        poll_max: float | None = None,
     ) -> None:
         self.mode = Mode.IDLE
         self._concurrency = concurrency
@@ -175,7 +186,7 @@ class ClaimPolicy:
         self._max_memory = math.inf if max_memory is None else max_memory
         self._poll_max = poll_max
         self._average: float | None = None
-        """Of the seconds that a job takes."""
+        """The moving average of a job's duration, in seconds."""
         self._window = concurrency + MIN_SAMPLES
         self._sampled = Load()
         self._began: float | None = None
@@ -199,7 +210,8 @@ class ClaimPolicy:
             return Stop(reason)
         self._update_average(load)
         if now >= load.start_by:
-            self._average = 2 * self._concurrency * PREFETCH_SECONDS  # it was wrong: start over from one that prefetches nothing
+            # The estimate was wrong. Start over from one at which nothing is prefetched.
+            self._average = 2 * self._concurrency * PREFETCH_SECONDS
             return ReturnWaiting()
         listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
         if now >= listen_until:
@@ -214,14 +226,18 @@ class ClaimPolicy:
         if wanted and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
             # After a full claim there may be more urgent jobs than the announced ones.
             announced = not is_saturated and now < self._search_by
-            return Claim(free, wanted - free, announced, must_search=self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL)
-        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until, self._next_poll if wanted else math.inf)
+            must_search = self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL
+            return Claim(free, wanted - free, announced, must_search)
+        recheck_at = now + (RECHECK_FREE if free else RECHECK_BUSY)
+        poll_at = self._next_poll if wanted else math.inf
+        until = min(recheck_at, load.start_by, listen_until, poll_at)
         return WaitToClaim(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
 
     def _wanted(self, busy: int, prefetch: int, load: Load) -> tuple[int, int]:
         """
-        How many jobs would start at once, and how many to claim in all. Half of the prefetched ones have to be gone before more come, so
-        that claims are few and large.
+        How many jobs would start at once, and how many to claim in all.
+
+        Half of the prefetched ones have to be gone before more come, so that claims are few and large.
         """
         if busy > self._concurrency + prefetch // 2 or load.unsettled >= MAX_UNSETTLED:
             return 0, 0
@@ -247,25 +263,31 @@ class ClaimPolicy:
     def observe(self, now: float, claim: Claim, found: Found) -> None:
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
-        if found.was_announced:  # such claims pass over other lanes and over jobs with keys, so they do not put off the next poll
+        if found.was_announced:
+            # Such claims skip other lanes and jobs with keys, so they do not postpone the next poll.
             self._search_by = min(self._search_by, now + MIN_POLL)
         else:
             self._search_by = math.inf
             self._searched_at = now
             self._lost_races = 0 if found.jobs else self._lost_races + found.missed_announced
-        self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
+        # In a large claim, a few jobs wait long for the GIL.
+        self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES
         if found.jobs:
             self._last_found = now
             self._is_gated = 2 * found.gated > found.jobs
         if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
             self._could_wait = self._could_wait + found.jobs if found.all_may_wait else 0
-            self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait and self._could_wait >= found.round else -math.inf
+            may_prefetch = found.all_may_wait and self._could_wait >= found.round
+            self._prefetch_until = now + PLAIN_CLAIM_EVERY if may_prefetch else -math.inf
 
         if found.jobs >= claim.free + claim.prefetch:
             self.mode = Mode.SATURATED
-            delay = interval = min(found.took, MAX_WAKEUP_DELAY)  # slots that become free meanwhile share the next claim
+            # Slots that become free meanwhile share the next claim.
+            delay = interval = min(found.took, MAX_WAKEUP_DELAY)
         elif found.jobs:
-            self.mode, delay, interval = Mode.POLLING, 0.0, self._interval(0.0, found)
+            self.mode = Mode.POLLING
+            delay = 0.0
+            interval = self._interval(0.0, found)
         else:
             self.mode = Mode.IDLE
             silence = now - self._last_found
@@ -297,9 +319,10 @@ class ClaimPolicy:
 
     def _interval(self, silence: float, found: Found) -> float:
         """
-        Seconds until the next poll: the more, the longer no job was found. Never beyond the next due job.
+        Seconds until the next poll. They grow with the time without a job, but end when the next known job is due.
         """
-        growth, longest = (NOTIFIED_POLL_GROWTH, MAX_NOTIFIED_POLL) if found.is_listening else (POLL_GROWTH, found.poll_max)
+        growth = NOTIFIED_POLL_GROWTH if found.is_listening else POLL_GROWTH
+        longest = MAX_NOTIFIED_POLL if found.is_listening else found.poll_max
         interval = max(silence * growth, MIN_POLL) * (0.75 + found.jitter / 2)
         return min(interval, self._poll_max or longest, math.inf if found.due_in is None else max(found.due_in, 0.001))
 

@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 __all__ = ["due", "expired", "interval"]
 
 MAX_INTERVAL = 5.0  # operators see progress this often
-LONG_RUN = 15.0  # seconds after which they also see since when a job runs
+LONG_RUN = 15.0  # seconds after which they also see a job's start time
 
 
 class Held(Protocol):
@@ -43,7 +43,7 @@ def interval(lease: float, *, after_failure: bool = False) -> float:
 
 def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
     """
-    Jobs before a third of their lease is over, and running ones when they have news for operators.
+    The jobs to renew: before a third of their lease is over, or when they have progress or a start time to write.
     """
     next_check = now + interval(lease)
 
@@ -59,6 +59,8 @@ def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
 
 def expired(now: float, jobs: Iterable[H], lease: float) -> list[H]:
     """
-    The jobs that another worker may have by now. Not one whose row its own handler has locked: renewals skip it, and so does everybody.
+    The jobs that another worker may have claimed by now.
+
+    A job whose handler has locked its row is not among them: renewals skip that row, and so do claims.
     """
     return [job for job in jobs if job.outcome is None and now - job.confirmed > lease and not job.has_lock()]

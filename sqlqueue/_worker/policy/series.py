@@ -11,7 +11,7 @@ from .claiming import MAX_WAIT
 
 __all__ = ["MAX_SERIES", "SeriesPolicy"]
 
-MAX_SERIES = 4  # at once. More keys share the statements of their handovers, which is as cheap
+MAX_SERIES = 4  # open at once. With more keys, handovers share their statements, which is just as cheap
 
 
 class _Pace(NamedTuple):
@@ -23,8 +23,10 @@ class _Pace(NamedTuple):
 
 class SeriesPolicy:
     """
-    A series should take half of the time for which its jobs may wait. It is no longer than the streak of each of its job names, so jobs
-    that often fail are not leased and returned over and over.
+    Chooses the length of a series.
+
+    A series should take half of the time for which its jobs may wait. It is no longer than the streak of each of its
+    job names, so jobs that often fail are not leased and returned over and over.
     """
 
     def __init__(self) -> None:
@@ -37,13 +39,16 @@ class SeriesPolicy:
         seconds = 0.0
         for number, name in enumerate(names):
             pace = self._paces.get(name)
-            if pace is None or number > pace.streak or (seconds := seconds + pace.seconds) > MAX_WAIT / 2:
+            if pace is None or number > pace.streak:
+                return max(number, 1)
+            seconds += pace.seconds
+            if seconds > MAX_WAIT / 2:
                 return max(number, 1)
         return len(names)
 
     def observe(self, name: str, seconds: float) -> None:
         """
-        A job is done. A slow one counts at once, and fades by half with each quick one.
+        Record a completed job. A slow one raises the estimate at once, and each quick one halves the difference.
         """
         before = self._paces.get(name, _Pace(seconds, 0))
         self._paces[name] = _Pace(max(seconds, (before.seconds + seconds) / 2), before.streak + 1)

@@ -12,7 +12,7 @@ __all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "WaitToSettle", "may_han
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
 MIN_SETTLE_INTERVAL = 0.02  # seconds from one group to the next
-GATHER_SECONDS = 0.001  # for which a group that is not paced waits for the other running jobs
+GATHER_SECONDS = 0.001  # how long an urgent group waits for the other running jobs
 RETRY_PAUSE = 0.1
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch is folded, if no other member ends here meanwhile
 FOLD_EVERY = 1.0
@@ -27,7 +27,7 @@ class Settled(NamedTuple):
     blocked: int = 0
     """How many have to be tried again."""
     has_successors: bool = False
-    """Other jobs may wait for some of them: parked ones, the next links of chains, or a task's own retry without a delay."""
+    """Other jobs may be waiting for them: parked jobs, the next links of chains, or a task's own immediate retry."""
     has_members: bool = False
     has_failures: bool = False
 
@@ -52,7 +52,7 @@ class WaitToSettle:
 
 class SettlePolicy:
     """
-    Groups that follow each other more slowly are larger, and cost fewer statements. Jobs that others wait for are not held back.
+    Paces settlements, because larger groups cost fewer statements. Jobs that others wait for are not held back.
     """
 
     def __init__(self) -> None:
@@ -62,6 +62,8 @@ class SettlePolicy:
 
     def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | WaitToSettle:
         """
+        Choose the settler's next action.
+
         Args:
             held: all jobs of the worker that are not waiting for another try, the ended ones included.
         """
@@ -70,7 +72,7 @@ class SettlePolicy:
             return Fold()
         until = min(self._retry_at, self._fold_at)
         wake_at = 1
-        if now < self._not_before and not is_closing:  # asleep, or each job that ends would cost a switch of threads
+        if now < self._not_before and not is_closing:  # stay asleep, or each job that ends would cost a thread switch
             until = min(until, self._not_before)
             wake_at = MAX_GROUP_SIZE
         elif ended and self._is_urgent and not is_closing:
@@ -88,14 +90,16 @@ class SettlePolicy:
         self._not_before = self._began + (0.0 if settled.has_successors else MIN_SETTLE_INTERVAL)
         self._retry_at = now + RETRY_PAUSE if settled.blocked else math.inf
         if settled.has_members:
-            # While members end here all the time, none is the last one, and nobody waits for the count. A failure may stop its batch.
+            # While members end here all the time, none is the last one, and nobody waits for the count. A failure may
+            # stop its batch.
             self._fold_by = min(self._fold_by, now + FOLD_EVERY)
             self._fold_at = now if settled.has_failures else min(now + FOLD_AFTER, self._fold_by)
 
 
 def may_hand_over(now: float, first_claimed: float) -> bool:
     """
-    Whether a settlement may lease the successors of its jobs. After a while they go through a claim again, which puts more urgent jobs
-    first.
+    Whether a settlement may lease the successors of its jobs.
+
+    After a while they go through a claim again, which puts more urgent jobs first.
     """
     return now - first_claimed < HANDOVER_SECONDS

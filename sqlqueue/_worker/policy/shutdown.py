@@ -1,7 +1,8 @@
 """
 When a worker stops waiting for its jobs.
 
-It ends in two steps. First it claims nothing more, and running jobs go on. Then it closes: after the last job, or by handing them back.
+It ends in two steps. First it claims nothing more, and running jobs go on. Then it closes: after the last job, or by
+handing them back.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ class Situation(NamedTuple):
     jobs: int
     """How many the worker holds. Stuck ones do not count: nobody waits for them."""
     asked_at: float = math.inf
-    """When it was first asked to stop. A limit such as `max_time` does not ask, so it leaves running jobs their time."""
+    """When it was first asked to stop. A limit such as `max_time` does not count, so it never cuts jobs short."""
     aborted_because: str | None = None
     has_failed: bool = False
 
@@ -56,4 +57,6 @@ def decide(now: float, worker: Situation, *, lease: float, timeout: float | None
         return HandBack(worker.aborted_because)
     if timeout is not None and now >= worker.asked_at + timeout:
         return HandBack(f"{timeout:g} s to shut down are over")
-    return KeepRunning(check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS)
+    return KeepRunning(
+        check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS
+    )
