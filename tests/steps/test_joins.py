@@ -15,7 +15,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Discard, Fail, JobContext, JoinFailed, JoinTimeout, OptionError, Sensitive, chain
 from sqlqueue.events import JobCommitted, JobPushed, JobPushing
-from tests.support.internals import tables_of
+from tests.support.internals import shorten_lock_waits, tables_of
+from tests.support.rows import lock_of
 from tests.support.stepped import SteppedWorker
 from tests.support.steps import count, send, start, statuses
 from tests.support.workers import work_off_in_threads
@@ -286,3 +287,26 @@ def test_a_refused_delete_of_a_parent_does_not_hold_up_the_worker_of_its_child(s
         shop.drain(queues="default")
         assert not shop.delete(connection, id)
         assert statuses(shop.drain()) == ["done", "done"]
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_the_last_child_waits_for_the_lock_on_its_parent_and_wakes_it(shop, engine, joining, monkeypatch):
+    """The parent's own settlement holds that lock after it has seen the batch unfinished. Skipping the row would lose the wakeup."""
+    shorten_lock_waits(monkeypatch)
+    id, seen = joining("1")
+    shop.drain(queues="default")
+    jobs = tables_of(shop).jobs
+    with engine.connect() as holder:
+        holder.execute(lock_of(jobs, jobs.c.id == id))
+
+        def unlock_at_the_lock_timeout(_):
+            holder.rollback()
+
+        sa.event.listen(sa.Engine, "handle_error", unlock_at_the_lock_timeout)
+        try:
+            assert statuses(shop.drain(queues="quotes")) == ["done"]
+        finally:
+            sa.event.remove(sa.Engine, "handle_error", unlock_at_the_lock_timeout)
+    assert shop.lookup(id).state == "pending"
+    shop.drain()
+    assert seen == [[1]]

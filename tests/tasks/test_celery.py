@@ -194,6 +194,23 @@ def test_its_own_retry_keeps_the_id_the_turn_and_the_keys(app, queue, observer):
     assert ran == [("a", 0, "celery", first), *((f"a{'!' * n}", n, "retry.slow", first) for n in range(1, 7)), ("b", 0, "celery", second)]
 
 
+def test_a_second_retry_in_one_run_is_a_new_job_and_leaves_the_first_in_place(app, queue):
+    ran = []
+
+    @app.task(name="split", bind=True)
+    def split(self, part):
+        ran.append((part, current_job().id))
+        if part == "whole":
+            self.retry(args=("first",), countdown=0, throw=False)
+            raise self.retry(args=("second",), countdown=0)
+
+    split.delay("whole")
+    queue.drain()
+    assert sorted(part for part, _ in ran) == ["first", "second", "whole"]
+    ids = dict(ran)
+    assert ids["whole"] == ids["first"] != ids["second"]
+
+
 def test_a_countdown_may_be_longer_than_any_backoff(app, queue):
     app.task(name="later", bind=True)(lambda self: self.retry(countdown=90 * 86_400)).delay()
     queue.drain()
