@@ -11,7 +11,7 @@ import pytest
 
 from sqlqueue import JobContext, JoinTimeout, OptionError, SignalTimeout
 from sqlqueue.testing import Clock
-from tests.steps.support import failing, send, start, statuses
+from tests.support.steps import failing, send, start, statuses
 from tests.support.workers import eventually, working
 
 any_database = pytest.mark.any_database
