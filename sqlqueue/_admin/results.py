@@ -176,5 +176,5 @@ class Results:
 
 async def _off_loop(call: Callable[[], T]) -> T:
     run = current_run()
-    value: T = await (run.in_thread(call) if run is not None and run.in_thread is not None else asyncio.to_thread(call))
+    value: T = await (run.in_thread(call) if run is not None else asyncio.to_thread(call))
     return value

@@ -58,12 +58,16 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     if run.halted_by is not None:
         raise Halted
     attempt = _attempt_after(run, cursor)
+    write = partial(_write, run, cursor, attempt)
     try:
-        (run.commit_page or partial(write_when_connected, run))(partial(_write, run, cursor, attempt))
+        if run.transaction is None:
+            write_when_connected(run, write)
+        else:
+            run.transaction.commit_page(write)
     except StaleDelivery:
         halt_as_stale(run)
     except BaseException as error:
-        if run.commit_page is None:
+        if run.transaction is None:
             raise
         # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page permanently.
         if isinstance(error, Exception):

@@ -5,12 +5,28 @@ Synchronous code that awaits, through the greenlets behind SQLAlchemy's `run_syn
 from __future__ import annotations
 
 import sys
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from sqlalchemy.util.concurrency import greenlet_spawn, in_greenlet
 
 from .._database.connections.awaiting import await_only
 
-__all__ = ["await_only", "can_await", "greenlet_spawn"]
+__all__ = ["GREENLET_CALLS", "await_only", "can_await", "greenlet_spawn"]
+
+T = TypeVar("T")
+
+
+class _GreenletCalls:
+    """
+    A `BlockingCaller` for calls that block only on an async connection, and so need no thread.
+    """
+
+    def run(self, call: Callable[[], T], /) -> Awaitable[T]:
+        return greenlet_spawn(call)
+
+
+GREENLET_CALLS = _GreenletCalls()
 
 
 def can_await() -> bool:

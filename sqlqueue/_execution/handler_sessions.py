@@ -13,8 +13,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase
+from .._database.schema import Tables
 from .._patches.session_scopes import registered
-from .._runs.handler_run import CommitPage
 from .greenlets import await_only
 from .pool_shares import take_share
 
@@ -22,6 +22,8 @@ __all__ = ["HandlerSession", "SessionType", "checked_session", "is_async_type", 
 
 SessionType: TypeAlias = type[Any]
 """The annotation of a handler's session parameter."""
+CommitPage: TypeAlias = Callable[[Callable[[sa.Connection, Tables], object]], object]
+"""Runs an operation in a handler's transaction, commits, and begins the next one."""
 
 
 @dataclass(slots=True)

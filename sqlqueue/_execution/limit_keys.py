@@ -8,7 +8,6 @@ import contextvars
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 
 from .._jobs.context import context_of, make_current
 from .._jobs.delivery import Delivery
@@ -52,8 +51,9 @@ def _limiting_layers(registry: Registry, name: str, queue: str) -> list[Concurre
 
 def _set_limits(registry: Registry, delivery: Delivery, layers: Sequence[ConcurrencyLimit]) -> None:
     job = registry.find(delivery.name)
-    arguments = partial(job.signature.complete, job.signature.decode(registry.keyring.decrypt(delivery.payload)))
-    context = context_of(HandlerRun(HeldJob(delivery, delivery.claimed_at), _NoHost(), arguments=arguments))
+    arguments = job.signature.decode(registry.keyring.decrypt(delivery.payload))
+    held = HeldJob(delivery, delivery.claimed_at)
+    context = context_of(HandlerRun(held, _NoHost(), arguments=arguments, signature=job.signature))
     context.name = job.name
     make_current(context)
     delivery.limits = tuple({limit.key: limit for layer in layers for limit in [layer.limit_of(context)]}.values())

@@ -46,12 +46,9 @@ class StepHistory:
     """
     Reads and writes the steps of a run. An error of its own statements halts the run: a handler that caught it would take it for the
     error of a step, and might compensate for one that has committed.
-
-    Args:
-        has_timed_out: whether the handler's timeout has ended.
     """
 
-    def __init__(self, run: HandlerRun, has_timed_out: Callable[[], bool]) -> None:
+    def __init__(self, run: HandlerRun) -> None:
         self.caught: Operation[object] | None = None
         """Stores the last error that the handler was given. It runs only if the handler goes on, so any other error is retried."""
         self.unstored: Exception | None = None
@@ -59,7 +56,6 @@ class StepHistory:
         self.read_at = 0.0
         """When the steps were read, by the clock of the delivery."""
         self._run = run
-        self._has_timed_out = has_timed_out
         self._stored: dict[tuple[Kind, str], Step] | None = None
         self._names: set[str] = set()
         self._busy = threading.Lock()
@@ -75,7 +71,7 @@ class StepHistory:
         """
         if self._run.halted_by is not None:
             raise Halted
-        if self._has_timed_out():
+        if self._run.timed_out:
             halt(self._run, JobTimeout("the handler has gone on to another step after its timeout"))
         if self.unstored is not None:
             halt(self._run, self.unstored)
@@ -246,5 +242,5 @@ class StepHistory:
         except StaleDelivery:
             halt_as_stale(self._run)
         except Exception as error:
-            is_outage = is_temporary(error) and not self._has_timed_out()  # a JobTimeout is an OSError
+            is_outage = is_temporary(error) and not self._run.timed_out  # a JobTimeout is an OSError
             halt(self._run, NotStarted(str(getattr(error, "orig", None) or error)) if is_outage else error)

@@ -22,6 +22,7 @@ from .._jobs.registry import Registry
 from .._jobs.steps import Kind, StepFunction
 from .._producer.pusher import Pusher
 from .._producer.run_sessions import sessions_of
+from .._runs.collaborators import BlockingCaller
 from .._runs.handler_run import HandlerRun
 from .._steps.records import DONE, FAILED, Step, insert_step
 from ..errors import JobTimeout, NotTransactional, RegistrationError, StaleDelivery, StepError
@@ -39,28 +40,13 @@ __all__ = ["RunSteps"]
 class RunSteps:
     """
     The `StepRunner` of a run in a worker or in the testing kit.
-
-    Args:
-        hides_errors: is told whether a step has a `Sensitive` parameter, and says whether an error may quote such an argument.
     """
 
-    def __init__(
-        self,
-        run: HandlerRun,
-        database: QueueDatabase,
-        registry: Registry,
-        pusher: Pusher,
-        *,
-        has_timed_out: Callable[[], bool],
-        hides_errors: Callable[[bool], bool],
-    ) -> None:
+    def __init__(self, run: HandlerRun, database: QueueDatabase, registry: Registry, pusher: Pusher) -> None:
         self._run = run
         self._database = database
         self._registry = registry
-        self._has_timed_out = has_timed_out
-        self._hides_errors = hides_errors
-        self._is_sensitive = False
-        self._history = StepHistory(run, has_timed_out)
+        self._history = StepHistory(run)
         self._started = 0.0
         """When the function of the present step was called."""
         waits = Waits(run, self._history, registry, pusher)
@@ -98,7 +84,6 @@ class RunSteps:
             return self._replay(step, function)
 
     async def off_the_loop(self, call: Callable[[], Any], /) -> Any:
-        assert self._run.in_thread is not None
         try:
             return await self._run.in_thread(call)
         except asyncio.CancelledError:
@@ -106,7 +91,9 @@ class RunSteps:
             raise
 
     def _find(self, name: str, function: StepFunction) -> Step | None:
-        self._is_sensitive = self._hides_errors(function.signature.has_secrets)
+        if function.signature.has_secrets and not self._run.is_sensitive:  # for the rest of the run
+            self._run.is_sensitive = True
+            self._run.has_secret_step = True
         try:
             is_sensitive = function.signature.result_serializer().is_sensitive
         except RegistrationError as error:
@@ -128,7 +115,7 @@ class RunSteps:
         elif not isinstance(error, Exception):
             self._history.unstored = StepError(f"the step {name!r} was interrupted, and the handler went on: time out inside its function")
         else:
-            stored = store_error(error, is_sensitive=self._is_sensitive)
+            stored = store_error(error, is_sensitive=self._run.is_sensitive)
             step = Step(Kind.STEP, name, FAILED, error=stored)
             self._history.caught = partial(insert_step, job_id=self._run.delivery.id, step=step, took=self._took())
 
@@ -161,10 +148,10 @@ class RunSteps:
             nonlocal is_own_error
             zope.refuse_managed(session.sync)
             sessions.handler = (self._database, session.argument, session.sync)
-            run.commit_page = _refuse_checkpoint
+            run.transaction = _StepTransaction()
             is_own_error = True
             step = self._encode(name, function, call(session.argument))
-            if self._has_timed_out():
+            if run.timed_out:
                 raise JobTimeout("the step has returned after the timeout, so what it has written is rolled back")
             return step
 
@@ -177,7 +164,7 @@ class RunSteps:
 
         try:
             kind = function.signature.session_type
-            step = run_step_in_session(self._database, run, kind, work, record, has_timed_out=self._has_timed_out)
+            step = run_step_in_session(self._database, run, kind, work, record)
         except Exception as error:
             if isinstance(error, StaleDelivery) and not is_own_error:
                 halt_as_stale(run)
@@ -190,15 +177,24 @@ class RunSteps:
             step = recorded[0]
             run.fault = None
         finally:
-            sessions.handler = run.commit_page = None
+            sessions.handler = None
+            run.transaction = None
         self._history.note_commit(finishes_step=True)
         return step
 
     def _was_committed(self, name: str) -> bool:
+        if self._run.timed_out:
+            return False
         ask = partial(self._history.was_committed, name)
-        in_thread = self._run.in_thread
-        return not self._has_timed_out() and bool(await_only(in_thread(ask)) if in_thread is not None and can_await() else ask())
+        return await_only(self._run.in_thread(ask)) if self._run.is_async and can_await() else ask()
 
 
-def _refuse_checkpoint(operation: object) -> None:
-    raise RuntimeError("context.checkpoint() cannot be called inside a step that takes a session, which commits once")
+class _StepTransaction:
+    """
+    The `RunTransaction` of a step, which allows no checkpoints.
+    """
+
+    blocking_calls: BlockingCaller | None = None
+
+    def commit_page(self, operation: object, /) -> None:
+        raise RuntimeError("context.checkpoint() cannot be called inside a step that takes a session, which commits once")

@@ -67,6 +67,27 @@ class Watch:
     def stop(self) -> None:
         self._timeouts.discard(self)
 
+    def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
+        """
+        Wrap a call so that it is not interrupted. An async handler needs no shield, as it is cancelled only at awaits.
+        """
+        return call
+
+    def was_raised_here(self) -> bool:
+        """
+        Whether the timeout has been raised in the calling thread.
+        """
+        return False
+
+    def raise_if_due(self) -> None:
+        """
+        Raise JobTimeout if the time is up, in place of an interruption that a shield has held back.
+        """
+        if self.fired or time.monotonic() >= self.due:
+            self.fired = True
+            self.is_pending = False
+            raise JobTimeout(self.text)
+
     def interrupt(self) -> bool:
         """
         Interrupt the handler, or note that as pending. Returns False if neither is possible right now.
@@ -200,7 +221,9 @@ class AsyncWatch(Watch):
         """
         Await, for at most the timeout. A coroutine that catches the cancellation decides itself what it returns.
         """
-        self._thread, self._task, self._work = threading.get_ident(), asyncio.current_task(), work
+        self._thread = threading.get_ident()
+        self._task = asyncio.current_task()
+        self._work: Awaitable[object] | None = work
         self.start()
         timeout = asyncio.timeout(self.seconds)
         was_cancelled = False
@@ -218,13 +241,17 @@ class AsyncWatch(Watch):
         finally:
             self.fired = timeout.expired()
             self.stop()
+            # The task's context holds the run, which holds this watch. Break the cycle.
+            self._task = None
+            self._work = None
 
     def interrupt(self) -> bool:
         self.fired = True
         return True
 
     def stack(self) -> str:
-        if self._task is not None and self._task is asyncio.current_task(self._task.get_loop()):  # it blocks the loop
+        task = self._task
+        if task is not None and task is asyncio.current_task(task.get_loop()):  # it blocks the loop
             return places(_frames_of_thread(self._thread))
         return places(reversed(list(_frames_of_coroutine(self._work))))
 

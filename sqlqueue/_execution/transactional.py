@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from typing import TypeAlias, TypeVar
 
@@ -31,6 +31,7 @@ from .._jobs.failure import chain
 from .._jobs.findings import Fault
 from .._jobs.outcomes import NotStarted
 from .._lifecycle.in_handler import needs_lock
+from .._runs.collaborators import BlockingCaller
 from .._runs.handler_run import HandlerRun, Store
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
@@ -94,7 +95,7 @@ def run_in_session(
         transaction.commit()
     except BaseException as error:
         opened.close()
-        is_committed = run.held.is_committing and was_committed(run.host.store, run.held, run.in_thread)
+        is_committed = run.held.is_committing and was_committed(run.host.store, run.held, run.blocking_calls)
         if is_committed is None and len(run.members) > 1:  # its halves must not run, as they may be done
             raise NotStarted("its COMMIT got no answer") from error
         if not is_committed:
@@ -111,8 +112,6 @@ def run_step_in_session(
     kind: SessionType,
     work: Callable[[HandlerSession], T],
     record: Callable[[sa.Connection, T], object],
-    *,
-    has_timed_out: Callable[[], bool],
 ) -> T:
     """
     Run `work` and `record` its result in one transaction. Unlike that of a handler, it runs while the timeout may interrupt the thread.
@@ -138,7 +137,7 @@ def run_step_in_session(
         return result
     except BaseException as error:
         for opened, transaction in begun:
-            if has_timed_out() and not can_await() and run.host.test_connection is None:  # it may be in the middle of an exchange
+            if run.timed_out and not can_await() and run.host.test_connection is None:  # it may be in the middle of an exchange
                 with contextlib.suppress(Exception):
                     opened.sync.invalidate()
             opened.close()
@@ -265,7 +264,7 @@ def _may_follow_lost_run(run: HandlerRun) -> bool:
     with contextlib.suppress(Exception):
         if run.host.store is not None:
             ask = partial(run.host.store.read, overdue_workers)
-            return bool(ask() if run.in_thread is None else await_only(run.in_thread(ask)))
+            return bool(await_only(run.in_thread(ask)) if run.is_async else ask())
     return False
 
 
@@ -277,7 +276,7 @@ def _note_end(session: Session) -> None:
 
 
 def was_committed(
-    store: Store | None, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None
+    store: Store | None, held: HeldJob, blocking_calls: BlockingCaller | None = None
 ) -> bool | None:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
@@ -289,7 +288,7 @@ def was_committed(
         return False
     with contextlib.suppress(Exception):
         ask = partial(store.write, lambda connection, tables: lock_delivery(connection, tables, *held.lease))
-        is_ours = ask() if in_thread is None else await_only(in_thread(ask))
+        is_ours = ask() if blocking_calls is None else await_only(blocking_calls.run(ask))
         return not is_ours and held.lease_left > 0
     return None
 

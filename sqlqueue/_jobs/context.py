@@ -154,7 +154,7 @@ class JobContext:
         """
         The job's arguments by name, as the handler gets them, with defaults for those that were left out. Read only.
         """
-        return MappingProxyType({} if self._job is None else dict(self._job.arguments()))
+        return MappingProxyType({} if self._job is None else self._job.complete_arguments())
 
     @property
     def stopping(self) -> bool:
@@ -193,7 +193,7 @@ class JobContext:
                 context.checkpoint(users[-1].id)
             ```
         """
-        if self._job is not None and self._job.in_thread is not None and _is_on_event_loop():
+        if self._job is not None and self._job.is_async and _is_on_event_loop():
             raise RuntimeError("context.checkpoint() would block the event loop: await context.checkpoint_async()")
         self._save(_encode_cursor(cursor))
 
@@ -203,10 +203,12 @@ class JobContext:
         """
         run = self._job
         save = partial(self._save, _encode_cursor(cursor))
-        if run is None or run.in_thread is None:
+        if run is None or not run.is_async:
             save()
+        elif run.transaction is not None and run.transaction.blocking_calls is not None:
+            await run.transaction.blocking_calls.run(save)
         else:
-            await (run.in_greenlet or run.in_thread)(save)
+            await run.in_thread(save)
 
     def _save(self, cursor: str) -> None:
         if (run := self._job) is not None:
@@ -354,15 +356,14 @@ class JobContext:
     def _steps(self, blocking_method: str | None = None) -> StepRunner:
         if (run := self._job) is None:
             return WithoutQueue()
-        if blocking_method is not None and run.in_thread is not None and _is_on_event_loop():
+        if blocking_method is not None and run.is_async and _is_on_event_loop():
             raise RuntimeError(f"context.{blocking_method}() would block the event loop: await context.{blocking_method}_async()")
-        if run.steps is None:
+        if run.step_source is None:
             raise RuntimeError("the run of this job has ended, so it cannot have more steps")
-        runner: StepRunner = run.steps()
-        return runner
+        return run.step_source.step_runner()
 
     def _async_steps(self) -> StepRunner:
-        if self._job is not None and self._job.in_thread is None:
+        if self._job is not None and not self._job.is_async:
             raise RuntimeError("this handler is not an async def: call step(), wait_for(), sleep() and join() without _async")
         return self._steps()
 
@@ -405,8 +406,9 @@ class JobContext:
         """
         `renew` for async handlers: the event loop goes on meanwhile.
         """
-        in_thread = None if self._job is None else self._job.in_thread
-        return bool(await (in_thread or asyncio.to_thread)(self.renew))
+        if self._job is None:
+            return self.renew()  # raises
+        return await self._job.in_thread(self.renew)
 
 
 def _amount(value: Any) -> float | None:

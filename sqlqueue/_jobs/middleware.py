@@ -66,11 +66,11 @@ class Around:
     def __call__(self, context: JobContext, call_next: CallNext) -> Any:
         run = run_of(context)
         if run is not None and _is_awaited.get():
-            call = (run.in_thread or asyncio.to_thread) if self.blocks else _call_here
+            call = run.in_thread if self.blocks else _call_here
             return self._call_async(context, call_next, call)
         with self.around(context) as pause:
             if inspect.isawaitable(pause):
-                run_coroutine = asyncio.run if run is None or run.on_loop is None else run.on_loop
+                run_coroutine = asyncio.run if run is None or run.loop is None else run.loop.run
                 run_coroutine(asyncio.wait_for(pause, None))
             elif pause:
                 time.sleep(pause)

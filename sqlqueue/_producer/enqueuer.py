@@ -174,7 +174,7 @@ class Enqueuer:
         if engine is not None and engine.dialect.is_async:
             return await sa.util.greenlet_spawn(push)
         run = current_run()
-        pushed: Pushed = await ((run and run.in_thread) or asyncio.to_thread)(push)
+        pushed: Pushed = await (asyncio.to_thread(push) if run is None else run.in_thread(push))
         return pushed
 
     def _plan_now(self, work: Pushable) -> tuple[Callable[[], Pushed], sa.Engine | None]:

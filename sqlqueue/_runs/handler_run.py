@@ -4,22 +4,23 @@ One call of a handler, and the host that it runs in.
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias, TypeVar
+from dataclasses import dataclass, field
+from typing import Any, ParamSpec, Protocol, TypeVar
 
 from .._jobs.delivery import Delivery
 from .._jobs.findings import Fault
 from .._jobs.outcomes import Outcome
+from .._jobs.signature import Signature
+from .collaborators import BlockingCaller, EnqueueSessions, OtherLoop, RunTransaction, StepSource, TimeoutWatch
 from .held_job import HeldJob
 
-__all__ = ["CommitPage", "HandlerRun", "Host", "Store"]
+__all__ = ["HandlerRun", "Host", "Store"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
-
-CommitPage: TypeAlias = Callable[[Callable[[Any, Any], object]], object]
-"""Runs `operation(connection, tables)` in a handler's transaction, commits, and begins the next one."""
 
 
 class Store(Protocol):
@@ -69,8 +70,8 @@ class Host(Protocol):
         return False
 
     def save_checkpoint(self, run: HandlerRun, cursor: str, /) -> None:
-        if run.commit_page is not None:
-            run.commit_page(lambda connection, tables: None)
+        if run.transaction is not None:
+            run.transaction.commit_page(lambda connection, tables: None)
         run.cursor = cursor
 
     def report_progress(self, held: HeldJob, /) -> None:
@@ -98,21 +99,18 @@ class HandlerRun:
     """The jobs whose items a chunked handler gets, `held` first."""
     item_outcomes: Mapping[int, Outcome] | None = None
     """What that handler has said about single items."""
-    arguments: Callable[[], Mapping[str, Any]] = dict
-    """Returns the restored arguments."""
+    arguments: dict[str, Any] | None = field(default=None, repr=False)
+    """The restored arguments, until the run has ended."""
+    signature: Signature | None = None
+    """Supplies the defaults of arguments that were left out. None for a chunked handler."""
+    is_sensitive: bool = False
+    """An error may quote a `Sensitive` argument of the job or of a step."""
+    has_secret_step: bool = False
+    """The run became sensitive only at a step."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     fault: Fault | None = None
     """Whose fault it was that the handler's transaction was rolled back, or that the run got no connection."""
-    shielded: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda call: call
-    """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
-
-    was_interrupted: Callable[[], bool] | None = None
-    """Whether JobTimeout has been raised in the calling thread. None without a timeout, and for an async handler."""
-    in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
-    """Makes a blocking call in a thread, for the middleware of an async handler. None for a plain handler."""
-    on_loop: Callable[[Awaitable[Any]], Any] | None = None
-    """Awaits something on an event loop in another thread, for the middleware of a plain handler."""
 
     cursor: str | None = None
     """The last checkpoint, as JSON."""
@@ -120,17 +118,21 @@ class HandlerRun:
     """The cursor and the attempt before this run's first checkpoint."""
     halted_by: Exception | None = None
     """Why a checkpoint or a step has ended the run."""
-    steps: Callable[[], Any] | None = None
-    """Returns the `StepRunner`, until the run has ended."""
-
     connected: threading.Event | None = None
     """Set when a transactional handler has got its connection."""
-    commit_page: CommitPage | None = None
-    """Not None while a transactional handler runs."""
-    in_greenlet: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
-    """Makes a synchronous call on the session of an async handler."""
-    sessions: Any = None
-    """The `RunSessions` that `enqueue` uses, once the run needs them."""
+
+    watch: TimeoutWatch | None = None
+    """Set when a handler with a timeout starts."""
+    blocking_calls: BlockingCaller | None = None
+    """Set for an async handler, and only then."""
+    loop: OtherLoop | None = None
+    """Where the middleware of a plain handler awaits."""
+    step_source: StepSource | None = None
+    """Set until the run has ended."""
+    transaction: RunTransaction | None = None
+    """Set while a handler or a step that takes a session runs."""
+    sessions: EnqueueSessions | None = None
+    """Set once the run needs them."""
 
     @property
     def delivery(self) -> Delivery:
@@ -142,3 +144,32 @@ class HandlerRun:
         Whether a checkpoint of this run has moved the cursor.
         """
         return self.resumed_at is not None and self.cursor != self.resumed_at[0]
+
+    @property
+    def is_async(self) -> bool:
+        return self.blocking_calls is not None
+
+    @property
+    def timed_out(self) -> bool:
+        return self.watch is not None and self.watch.fired
+
+    def complete_arguments(self) -> dict[str, Any]:
+        """
+        Return a copy of the arguments, with defaults for those that were left out.
+        """
+        arguments = self.arguments
+        if arguments is None:
+            return {}
+        return dict(arguments) if self.signature is None else self.signature.complete(arguments)
+
+    def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
+        """
+        Wrap a call so that the timeout cannot interrupt it half-way, on a connection that the worker uses next.
+        """
+        return call if self.watch is None else self.watch.shielded(call)
+
+    def in_thread(self, call: Callable[[], T]) -> Awaitable[T]:
+        """
+        Make a blocking call without blocking the event loop.
+        """
+        return asyncio.to_thread(call) if self.blocking_calls is None else self.blocking_calls.run(call)

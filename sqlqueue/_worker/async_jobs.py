@@ -42,7 +42,7 @@ class AsyncJobs:
         fail: Callable[[BaseException], None],
     ) -> None:
         self._run_delivery = partial(
-            run_delivery_async, app, timeouts=timeouts, lifespan=loop.lifespan, in_thread=loop.blocking_calls.run
+            run_delivery_async, app, timeouts=timeouts, lifespan=loop.lifespan, blocking_calls=loop.blocking_calls
         )
         self._registry = app.registry
         self._loop = loop

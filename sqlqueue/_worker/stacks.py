@@ -8,12 +8,13 @@ import re
 from itertools import takewhile
 from typing import NamedTuple
 
-from .._execution import runner, timeouts
+from .._execution import handler_call, runner, timeouts
 
 __all__ = ["Frame", "handler_stacks", "summarize"]
 
 FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
-CALLERS = (runner.__file__, timeouts.__file__)
+RUNNERS = (runner.__file__, handler_call.__file__)
+CALLERS = (*RUNNERS, timeouts.__file__)
 MAX_FRAMES = 12
 
 
@@ -35,7 +36,7 @@ def handler_stacks(dump: str) -> list[list[Frame]]:
     handlers = [
         list(takewhile(lambda frame: frame.file not in CALLERS, frames))
         for frames in threads
-        if any(frame.file == runner.__file__ for frame in frames)
+        if any(frame.file in RUNNERS for frame in frames)
     ]
     return list(filter(None, handlers)) or list(filter(None, threads))
 

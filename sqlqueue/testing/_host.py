@@ -12,7 +12,7 @@ from typing import Any
 
 from .._database.queue_database import QueueDatabase
 from .._execution.blocking_calls import BlockingCalls
-from .._execution.greenlets import await_only, can_await, greenlet_spawn
+from .._execution.greenlets import GREENLET_CALLS, await_only, can_await
 from .._execution.handler_sessions import HandlerSession, SessionType, open_within_share
 from .._execution.lifespan import Lifespan
 from .._execution.runner import run_delivery, run_delivery_async
@@ -91,10 +91,10 @@ class KitHost(WorkerHost):
         """
         outcomes: list[Outcome] = []
         if can_await():
-            await_only(_in_task(work(ended=outcomes.append, lifespan=self._lifespan, in_thread=greenlet_spawn)))
+            await_only(_in_task(work(ended=outcomes.append, lifespan=self._lifespan, blocking_calls=GREENLET_CALLS)))
         else:
             calls = BlockingCalls(0)
-            run = partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, in_thread=calls.run)
+            run = partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, blocking_calls=calls)
             self._loop.start(run, lambda _: calls.close())
             calls.serve()
         return outcomes[0] if outcomes else RETURNED

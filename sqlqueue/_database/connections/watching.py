@@ -111,14 +111,14 @@ def _watched_checkout(check_out: Callable[[sa.Engine], sa.PoolProxiedConnection]
         run = current_run()
         if run is None or run.host.worker is None:
             return check_out(engine)
-        may_be_interrupted = run.was_interrupted is not None and not run.was_interrupted()
+        may_be_interrupted = run.watch is not None and not run.watch.was_raised_here()
         if (watch := vars(engine.dialect).get("sqlqueue_watch")) is None:
             connection = check_out(engine)
         else:
             with PendingIO(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
                 connection = check_out(engine)
         # The pool or a listener may have taken the timeout for an error of a connection, and carried on.
-        if may_be_interrupted and run.was_interrupted is not None and run.was_interrupted():
+        if may_be_interrupted and run.watch is not None and run.watch.was_raised_here():
             connection.close()
             raise JobTimeout
         return connection

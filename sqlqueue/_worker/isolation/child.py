@@ -71,11 +71,11 @@ def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoo
     if run.delivery.name not in app.registry.async_names:
         return run_delivery(app, run, timeouts=timeouts, loop=loop)
     outcomes: list[Outcome] = []
-    in_thread = loop.blocking_calls.run
+    calls = loop.blocking_calls
     await_on(
         loop,
         run_delivery_async(
-            app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts
+            app, run, ended=outcomes.append, lifespan=loop.lifespan, blocking_calls=calls, timeouts=timeouts
         ),
     )
     return outcomes[0]

@@ -1,0 +1,417 @@
+"""
+Prepares the call of a handler, makes it, and records what happens. `judging.py` turns that into an outcome.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
+from functools import partial
+from typing import Any, NoReturn, Protocol
+
+from .._arguments.encryption import MissingKey, TamperedValue
+from .._arguments.serialization import RESERVED, to_json
+from .._arguments.task_payloads import task_entry
+from .._database.connections import zope
+from .._database.queue_database import QueueDatabase
+from .._finished.recording import encode_result
+from .._jobs.chunked import ChunkedJob, ItemOutcomes
+from .._jobs.context import CallNext, JobContext, Layer, context_of, make_current
+from .._jobs.faults import blame, judge_undecrypted
+from .._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
+from .._jobs.outcomes import RETURNED, Discard, Release
+from .._jobs.registry import Registry
+from .._jobs.signature import Signature
+from .._jobs.tasks import Interrupted, Task
+from .._lifecycle.in_handler import complete_in_handler
+from .._producer.pusher import Pusher
+from .._producer.run_sessions import sessions_of
+from .._runs.collaborators import BlockingCaller
+from .._runs.handler_run import HandlerRun
+from .._runs.held_job import HeldJob
+from .._telemetry import tracing
+from ..errors import JobTimeout
+from ..middleware.concurrency import ConcurrencyLimit
+from ..middleware.keys import free_key_at_start
+from .adapters import LoopInThread, adapted
+from .event_loop import HandlerLoop
+from .gevent_timeouts import GreenletWatch, threads_are_greenlets
+from .greenlets import GREENLET_CALLS, await_only, greenlet_spawn
+from .handler_sessions import HandlerSession, SessionType
+from .judging import (
+    COMMITTED_IN_TIME,
+    RETURNED_IN_TIME,
+    CallResult,
+    Raised,
+    Refused,
+    Returned,
+    blame_connection,
+    lacked_connection,
+)
+from .run_writes import Halted, raise_if_halted
+from .steps import RunSteps
+from .timeouts import AsyncWatch, ThreadWatch, Timeouts
+from .transactional import InSession
+
+__all__ = ["Application", "HandlerCall"]
+
+
+class Application(Protocol):
+    """
+    The parts of a queue that are needed to run a job.
+    """
+
+    @property
+    def registry(self) -> Registry: ...
+    @property
+    def database(self) -> QueueDatabase: ...
+    @property
+    def pusher(self) -> Pusher: ...
+
+
+class HandlerCall:
+    """
+    One call of a handler with its middleware: `prepare` it, call what that returns, and `close` it.
+    """
+
+    # Class-level defaults, because most runs set none of them.
+    trace: tracing.RunTrace | None = None
+    _chunked: ChunkedJob | None = None
+    _interruption: type[BaseException] = JobTimeout
+    _steps: RunSteps | None = None
+
+    # What has happened, for the `CallResult`, which documents it.
+    _refused: Refused | None = None
+    _has_begun = False
+    _has_raised = False
+    _is_committed = False
+
+    def __init__(self, app: Application, run: HandlerRun, timeouts: Timeouts) -> None:
+        self._app = app
+        self._database = app.database
+        self._registry = app.registry
+        self.run = run
+        self._held = run.held
+        delivery = run.held.delivery
+        self._options = app.registry.handler_options(delivery.name)
+        self._timeout = delivery.timeout or self._options.timeout
+        self._timeouts = timeouts
+        self._jobs: Sequence[HeldJob] = [run.held]
+
+    # --- before the call
+
+    def prepare(self, in_session: InSession, loop: HandlerLoop | None = None) -> CallNext:
+        """
+        Find the job, restore its arguments, and wrap its handler in middleware.
+
+        Returns the function to call, or to await for an async job.
+        """
+        run = self.run
+        registry = self._registry
+        delivery = self._held.delivery
+        job = registry.find(delivery.name)
+        signature = job.signature
+
+        is_sensitive = bool(signature.sensitive)
+        if RESERVED in delivery.payload and not is_sensitive:
+            is_sensitive = "hidden" in (task_entry(delivery.payload) or ())
+        if tracing.tracer is not None:
+            self.trace = tracing.RunTrace(tracing.tracer, delivery, is_sensitive=is_sensitive)
+
+        if isinstance(job, ChunkedJob):
+            run.arguments = self._prepare_chunk(job)
+            frees_key = any(held.delivery.until_started for held in self._jobs)
+        else:
+            run.arguments = signature.decode(self._payloads()[0] if RESERVED in delivery.payload else delivery.payload)
+            run.signature = signature
+            frees_key = delivery.until_started
+            if type(job) is Task:
+                self._interruption = Interrupted
+        # Set only now: an error about arguments that do not fit quotes no values, so it may be recorded.
+        run.is_sensitive = is_sensitive
+        run.step_source = self
+        if (registry.keeps_jobs and registry.retention(delivery.name)) or delivery.lineage is not None:
+            self._held.note(started=delivery.clock())
+
+        has_shared_layers = registry.header_readers or registry.middleware or registry.queue_middleware
+        layers = self._layers() if has_shared_layers or self._options.limit or self._options.middleware else ()
+        if not (layers or frees_key or signature.takes_context) and job.name == delivery.name:
+            make_current(run)
+            return self._caller(signature, in_session, signature.bind(job.function, run.arguments))
+
+        context = context_of(run)
+        context.name = job.name  # the row may have an old name, under which middleware would count and lock separately
+        make_current(context)
+        run.loop = LoopInThread(loop)
+        leading = (context,) if signature.takes_context else ()
+        call = self._caller(signature, in_session, signature.bind(job.function, run.arguments, *leading))
+        if frees_key:  # innermost, so that a job that does not start keeps its key
+            call = _within((free_key_at_start,), call, context, signature, loop)
+        if layers:
+            call = partial(self._after_middleware, call)
+        return _within(layers, call, context, signature, loop)
+
+    def _prepare_chunk(self, job: ChunkedJob) -> dict[str, Any]:
+        """
+        Extend the call to all jobs of the chunk. Returns the handler's arguments.
+        """
+        self._jobs = self.run.members or self._jobs
+        self.run.members = self._jobs
+        self._chunked = job
+        self._timeout = self._options.timeout  # a push by name may have had its own
+        return job.decode_items(self._payloads())
+
+    def _payloads(self) -> list[Mapping[str, Any]]:
+        """
+        The decrypted payloads. A job of a chunk that cannot be decrypted has a call of its own.
+        """
+        try:
+            return [self._registry.keyring.decrypt(held.delivery.payload) for held in self._jobs]
+        except (MissingKey, TamperedValue) as error:
+            self._refused = Refused(judge_undecrypted(self._held, error))
+            raise
+
+    def _layers(self) -> tuple[Layer, ...]:
+        """
+        The middleware around the handler, the outermost first.
+        """
+        options = self._options
+        if self._chunked and not self._chunked.uses_middleware:
+            return ()
+        of_queue = self._registry.queue_middleware.get(self._held.delivery.queue, ())
+        return (
+            *self._registry.header_readers,
+            # Outside of the others: a job that waits for a slot should use up nothing else.
+            *([ConcurrencyLimit(options.limit, options.limit_key)] if options.limit is not None else ()),
+            *self._registry.middleware,
+            *of_queue,
+            *(options.middleware or ()),
+        )
+
+    def _caller(self, signature: Signature, in_session: InSession, handler: Callable[..., Any]) -> CallNext:
+        is_async = signature.is_async
+        if signature.session_type is None:
+            return partial(self._call_async if is_async else self._call, handler)
+        call = partial(self._call_transactional, in_session, signature.session_type, handler, is_async=is_async)
+        return partial(greenlet_spawn, call) if is_async else call
+
+    # --- the call
+
+    def _after_middleware(self, call: CallNext) -> Any:
+        """
+        Check again that the jobs may start, because middleware may have waited for a long time.
+        """
+        if not all(held.may_start for held in self._jobs):
+            self._refuse()
+        return call()
+
+    def _begin(self) -> None:
+        for held in self._jobs:
+            if not held.begin():
+                self._refuse()
+        self._has_begun = True
+        for held in self._jobs:
+            if held.delivery.batch is not None:
+                held.learn(has_started=True)
+        if self.run.host.is_child:
+            self.run.host.report_state()
+
+    def _refuse(self) -> NoReturn:
+        self._refused = Refused(RETURNED)
+        raise Release  # middleware does not count this as a failure
+
+    def _call(self, handler: Callable[..., Any]) -> Any:
+        self._begin()
+        try:
+            if self._timeout is None:
+                return self._checked(handler())
+            kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
+            watch = kind(self._timeouts, self._timeout, self._held.delivery, self._interruption)
+            self.run.watch = watch
+            try:
+                return self._checked(watch.run(handler))
+            except Interrupted as interrupted:
+                raise JobTimeout(watch.text).with_traceback(interrupted.__traceback__) from None
+        except BaseException as error:
+            self._handler_raised(error, Discard)
+            raise
+
+    async def _call_async(self, handler: Callable[..., Any]) -> Any:
+        self._begin()
+        try:
+            if self._timeout is None:
+                return self._checked(await handler())
+            watch = AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
+            self.run.watch = watch
+            return self._checked(await watch.run(handler()))
+        except BaseException as error:
+            self._handler_raised(error, Discard, asyncio.CancelledError)
+            raise
+
+    def _handler_raised(self, error: BaseException, *harmless: type[BaseException]) -> None:
+        """
+        Note whose error it is, and raise what middleware should see instead, if anything.
+        """
+        self._has_raised = not issubclass(type(error), harmless)
+        self._excuse_lack_of_connection(error)
+        raise_if_halted(self.run, error)
+        raise_grouped_outcome(error)
+
+    def _call_transactional(
+        self, in_session: InSession, kind: SessionType, handler: Callable[..., Any], *, is_async: bool
+    ) -> Any:
+        sessions = sessions_of(self.run)
+
+        def work(session: HandlerSession) -> Any:
+            zope.refuse_managed(session.sync)
+            call = partial(handler, session.argument)
+            sessions.handler = self._database, session.argument, session.sync
+            self.run.transaction = _HandlerTransaction(self.run, session, is_async=is_async)
+            try:
+                result = await_only(self._call_async(call)) if is_async else self._call(call)
+                if self.run.timed_out:
+                    raise JobTimeout(
+                        "the handler has returned after its timeout, so what it has written is rolled back"
+                    )
+                return result
+            finally:
+                self.run.transaction = None
+                # A thread may be interrupted in the middle of an exchange with the database, and the next answer could
+                # be an earlier one. A task is cancelled only where it awaits, and SQLAlchemy handles that.
+                if self.run.timed_out and not is_async and self.run.host.test_connection is None:
+                    with contextlib.suppress(Exception):
+                        session.sync.invalidate()
+
+        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, jobs=self._jobs)
+        try:
+            result = in_session(self._database, self.run, kind, work, complete)
+        except BaseException as error:
+            if self.run.has_advanced:  # a long job may meet any number of conflicts
+                self._held.learn(free_retries=0)
+            self.run.fault = blame(self._registry, self._jobs, self.run.fault)  # before middleware judges the error
+            self._excuse_lack_of_connection(error)
+            raise
+        finally:  # only now: listeners of the session may enqueue at its last flush
+            sessions.handler = None
+        self._is_committed = True
+        return result
+
+    def _excuse_lack_of_connection(self, error: BaseException) -> None:
+        """
+        Set `run.fault` if the run got no connection, so that middleware does not count the error against the job.
+        """
+        run = self.run
+        if lacked_connection(error):
+            run.fault = blame_connection(
+                self._registry, self._jobs, run.fault, has_begun=self._has_begun, has_advanced=run.has_advanced
+            )
+
+    def _checked(self, result: Any) -> Any:
+        """
+        Note what the handler has returned. Raises if its job is not done all the same.
+        """
+        if self.run.sessions is not None:
+            self.run.sessions.handler_returned()
+        if self.run.halted_by is not None:  # the handler has swallowed it
+            raise Halted
+        if result is not None:
+            raise_outcome(result)
+        if self.run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
+            raise Release
+        if self._chunked and type(result) is ItemOutcomes:
+            self.run.item_outcomes = result
+        if self._held.report.started is not None:
+            self._note_end(None if self._chunked else result)  # a chunk's return value is not the result of any one job
+        return result
+
+    def step_runner(self) -> RunSteps:
+        """
+        Return what runs the handler's steps and waits. It is created at the first of them.
+        """
+        if self._steps is None:
+            signature = self._registry.find(self._held.delivery.name).signature
+            if self._chunked is not None or signature.session_type is not None:
+                kind = "chunked" if self._chunked else "transactional"
+                raise RuntimeError(
+                    f"a {kind} handler cannot have steps: use a plain job, and move its session into a step's function"
+                )
+            self._steps = RunSteps(self.run, self._database, self._registry, self._app.pusher)
+        return self._steps
+
+    # --- after the call
+
+    def close(self, error: BaseException | None, *, is_cut_off: bool) -> CallResult:
+        """
+        Release what the call has held, and return what has happened.
+
+        Args:
+            error: what the preparation, the handler or a middleware has raised.
+            is_cut_off: the end of the program has cancelled the call.
+        """
+        run = self.run
+        run.arguments = None  # they may be large, and the job is held until it is settled
+        run.step_source = None
+        self._steps = None
+        if run.sessions is not None:
+            error = run.sessions.checked_ending(error)
+        if self._refused is not None:
+            return self._refused
+        if error is None and run.halted_by is None:
+            if run.watch is not None and run.watch.fired:
+                return Returned(self._is_committed, timed_out=True)
+            return COMMITTED_IN_TIME if self._is_committed else RETURNED_IN_TIME
+        result = Raised(
+            registry=self._registry,
+            jobs=self._jobs,
+            error=error,
+            halted_by=run.halted_by,
+            fault=run.fault,
+            has_begun=self._has_begun,
+            has_raised=self._has_raised,
+            has_advanced=run.has_advanced,
+            is_committed=self._is_committed,
+            is_cut_off=is_cut_off,
+            is_sensitive=run.is_sensitive,
+            timed_out=run.timed_out,
+        )
+        if self._held.report.started is not None and result.deciding_error is not None:
+            self._note_end()
+        return result
+
+    def _note_end(self, value: object = None) -> None:
+        """
+        Note the end time, progress and result for the record of a kept job or a child, which is written later.
+        """
+        held = self._held
+        progress = None if held.progress is None else to_json(asdict(held.progress))
+        result = None
+        problem = None
+        if value is not None:
+            result, problem = encode_result(self._registry.find(held.delivery.name).signature, value)
+        ended = held.delivery.clock()
+        held.report = held.report._replace(ended=ended, progress=progress, result=result, result_error=problem)
+
+
+class _HandlerTransaction:
+    """
+    The `RunTransaction` of a transactional handler. It commits no page after the timeout.
+    """
+
+    def __init__(self, run: HandlerRun, session: HandlerSession, *, is_async: bool) -> None:
+        self.blocking_calls: BlockingCaller | None = GREENLET_CALLS if is_async else None
+        self._run = run
+        self._session = session
+
+    def commit_page(self, operation: Callable[[Any, Any], object], /) -> None:
+        if self._run.watch is not None:
+            self._run.watch.raise_if_due()
+        self._session.commit_page(operation)
+
+
+def _within(
+    layers: Sequence[Layer], call: CallNext, context: JobContext, signature: Signature, loop: HandlerLoop | None
+) -> CallNext:
+    adapted_layers = [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers]
+    return wrap(call, adapted_layers, context, is_async=signature.is_async)
