@@ -33,7 +33,8 @@ from .errors import OptionError, SqlQueueError, UnusableDatabase
 from .migrations._exclusive import exclusive_transaction
 
 __all__ = ["InstallError", "Revision", "migrate", "render_sql", "repair", "write_revision"]
-__all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]  # deprecated
+# These names are deprecated.
+__all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]
 
 
 class InstallError(SqlQueueError):
@@ -58,9 +59,11 @@ class AlreadyInstalled(InstallError):
 
 def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     """
-    Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or had none.
+    Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or
+    had none.
 
-    It also repairs missing columns, and missing or invalid indexes. If another process is migrating the tables, it waits for that one.
+    It also repairs missing columns, and missing or invalid indexes. If another process is migrating the tables, it
+    waits for that one.
 
     Raises:
         InstallError: another table has the name of one of them.
@@ -102,7 +105,7 @@ def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversio
 
     Args:
         after: the version that the tables have already.
-        unversioned: they are those of release 0.1.
+        unversioned: the tables were created by release 0.1.
     """
     return render_script(tables, dialect, after=after, unversioned=unversioned, defects=[])
 
@@ -117,7 +120,8 @@ def render_script(given: Queue | Tables, dialect: str, *, after: int, unversione
     script = io.StringIO()
     prefix, schema = _names(tables)
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
-    # On PostgreSQL, Alembic adds BEGIN and COMMIT, between which an error undoes everything. New tables leave that to the caller.
+    # On PostgreSQL, Alembic adds BEGIN and COMMIT, between which an error undoes everything. New tables leave that to
+    # the caller.
     if not (unversioned or defects or 0 < after < migrations.VERSION):
         options["transactional_ddl"] = False
     context = MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options)
@@ -131,20 +135,24 @@ def render_script(given: Queue | Tables, dialect: str, *, after: int, unversione
 
 def _tables(given: Queue | Tables) -> Tables:
     """
-    The tables as the database knows them: scripts and revisions run without the `schema_translate_map` of the queue's engine.
+    The tables as the database knows them: scripts and revisions run without the `schema_translate_map` of the queue's
+    engine.
     """
     if not isinstance(given, Queue):
         return given
     if given.shards:
         first, *others = (_tables(given.shard(name)) for name in given.shards)
         if any(_names(other) != _names(first) for other in others):
-            raise InstallError(f"the shards have different schemas, so do this for each with --shard: {', '.join(given.shards)}")
+            names = ", ".join(given.shards)
+            raise InstallError(f"the shards have different schemas, so do this for each with --shard: {names}")
         return first
     tables = parts_of(given).database.tables
     source = parts_of(given).database.source
-    if not isinstance(source, sa.Engine) or (schema := schema_of(source, tables.jobs)) == tables.jobs.schema:
+    schema = schema_of(source, tables.jobs) if isinstance(source, sa.Engine) else tables.jobs.schema
+    if schema == tables.jobs.schema:
         return tables
-    return build_tables(sa.MetaData(naming_convention=tables.metadata.naming_convention), prefix=tables.prefix, schema=schema)
+    metadata = sa.MetaData(naming_convention=tables.metadata.naming_convention)
+    return build_tables(metadata, prefix=tables.prefix, schema=schema)
 
 
 def _names(tables: Tables) -> tuple[str, str | None]:
@@ -188,14 +196,16 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
 
 def write_repair(queue: Queue, directory: Path, *, head: str | None) -> Revision:
     """
-    `write_revision` for a revision that calls `repair`, unless that is the project's last one.
+    Write a revision that calls `repair`, unless the project's last revision does.
     """
     return _write_in_project(queue, directory, head, repairs=True)
 
 
 def repair(op: Any, *, prefix: str = "sqlqueue_", schema: str | None = None) -> None:
     """
-    In a revision: add the columns and build the indexes that the tables lack. Does nothing with `--sql`, which does not ask the database.
+    In a revision: add the columns and build the indexes that the tables lack.
+
+    Does nothing with `--sql`, which does not ask the database.
     """
     if not op.get_context().as_sql:
         _repair(op, build_tables(None, prefix=prefix, schema=schema))
@@ -210,20 +220,24 @@ def _write_in_project(given: Queue | Tables, directory: Path, head: str | None, 
             return _write(given, _find_config(directory), head, repairs=repairs)
     except SqlQueueError:
         raise
-    except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
-        message = " ".join(str(error).split())
-        raise InstallError(f"Alembic cannot use the project in {directory}: {type(error).__name__}: {message}") from error
+    except Exception as error:  # from Alembic, the project's files, or the code in its revisions
+        reason = f"{type(error).__name__}: {' '.join(str(error).split())}"
+        raise InstallError(f"Alembic cannot use the project in {directory}: {reason}") from error
 
 
 def _databases_to_fill(given: Queue | Tables, config: Config, arguments: str) -> list[str]:
     """
-    Alembic's template for several databases has a pair of functions for each. Returns the databases that get these tables.
+    Return the databases that get these tables in Alembic's multidb template, which has a pair of functions for each.
     """
     databases = (config.get_main_option("databases") or "").replace(",", " ").split()
-    if isinstance(given, Queue) and (names := parts_of(given).database.shards):
+    if isinstance(given, Queue) and parts_of(given).database.shards:
+        names = parts_of(given).database.shards
         shards = [name for name in names if _names(_tables(given.shard(name))) == _names(_tables(given))]
-        if databases and (missing := [name for name in shards if name not in databases]):
-            raise InstallError(f"databases in alembic.ini lacks {', '.join(missing)}: give them the names of the queue's shards")
+        missing = [name for name in shards if name not in databases]
+        if databases and missing:
+            raise InstallError(
+                f"databases in alembic.ini lacks {', '.join(missing)}: give them the names of the queue's shards"
+            )
         return shards
     source = parts_of(given).database.source if isinstance(given, Queue) else None
     for name in databases:
@@ -232,8 +246,9 @@ def _databases_to_fill(given: Queue | Tables, config: Config, arguments: str) ->
                 return [name]
     if len(databases) > 1:
         raise InstallError(
-            f"none of the databases {', '.join(databases)} in alembic.ini has the queue's URL: give that with --app or --url, or write "
-            f"a revision with `from sqlqueue import migrations`, migrations.upgrade({arguments}) and migrations.downgrade({arguments})"
+            f"none of the databases {', '.join(databases)} in alembic.ini has the queue's URL: "
+            "pass the URL with --app or --url, or write a revision with `from sqlqueue import migrations`, "
+            f"migrations.upgrade({arguments}) and migrations.downgrade({arguments})"
         )
     return databases
 
@@ -245,7 +260,8 @@ def _find_config(directory: Path) -> Config:
         if config.get_alembic_option("script_location") is not None:
             return config
         if (folder / "script.py.mako").is_file():
-            # Flask-Migrate sets the location in code. Flask-Alembic does too, and has its revisions beside the template.
+            # Flask-Migrate sets the location in code. Flask-Alembic does too, and has its revisions beside the
+            # template.
             location = str(folder).replace("%", "%%")
             config.set_main_option("script_location", location)
             if not (folder / "env.py").is_file():
@@ -253,8 +269,8 @@ def _find_config(directory: Path) -> Config:
                 config.set_main_option("path_separator", "os")
             return config
     raise InstallError(
-        f"no alembic.ini in {directory}: name the project's directory with --dir, start a project with `alembic init` or "
-        "`flask db init`, or create the tables without Alembic: sqlqueue migrate"
+        f"no alembic.ini in {directory}: name the project's directory with --dir, "
+        "start a project with `alembic init` or `flask db init`, or create the tables without Alembic: sqlqueue migrate"
     )
 
 
@@ -271,20 +287,21 @@ def _write(given: Queue | Tables, config: Config, head: str | None, *, repairs: 
         return Revision(next(path for path, version in versions.items() if version == after), program, is_new=False)
     heads = script.get_heads()
     repair_call = f"install.repair(op{_name_arguments(tables)})"
-    for last in script.get_revisions("heads") if repairs else ():
-        if repair_call.encode() in Path(last.path).read_bytes().replace(b'"', b"'"):  # a formatter may have changed the quotes
-            return Revision(Path(last.path), program, is_new=False)
+    if repairs:
+        for last in script.get_revisions("heads"):
+            code = Path(last.path).read_bytes().replace(b'"', b"'")  # a formatter may have changed the quotes
+            if repair_call.encode() in code:
+                return Revision(Path(last.path), program, is_new=False)
     if not head and len(heads) > 1:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
     arguments = revision_arguments(tables, after)
     template = Path(script.dir, "script.py.mako").read_text(encoding="utf-8")
     databases = _databases_to_fill(given, config, arguments) if "_upgrades" in template else []
-    calls: dict[str, Any] = {
-        f"{database}{way}s": {"upgrade": repair_call, "downgrade": "pass"}[way] if repairs else f"migrations.{way}({arguments})"
-        for database in ("", *(f"{name}_" for name in databases))
-        for way in ("upgrade", "downgrade")
-    }
+    calls: dict[str, Any] = {}
+    for database in ("", *(f"{name}_" for name in databases)):
+        calls[f"{database}upgrades"] = repair_call if repairs else f"migrations.upgrade({arguments})"
+        calls[f"{database}downgrades"] = "pass" if repairs else f"migrations.downgrade({arguments})"
     # Alembic overwrites a file that has the name of the new one, as happens if the template has only a date.
     is_unique = "%(rev)s" in script.file_template
     script.file_template += "" if is_unique else "_%(rev)s"
@@ -321,7 +338,8 @@ def revision_arguments(tables: Tables, after: int | None) -> str:
     What a revision passes to `migrations.upgrade`, if earlier ones have brought the tables to the version `after`.
     """
     arguments = f"op, version={migrations.VERSION}"
-    arguments += "" if after is None else f", after={after}" if after else ", unversioned=True"
+    if after is not None:
+        arguments += f", after={after}" if after else ", unversioned=True"
     return arguments + _name_arguments(tables)
 
 
@@ -345,7 +363,7 @@ def _version_in(path: Path, tables: Tables) -> int | None:
                     return int(given["version"] or 0)
             # Release 0.1 or autogenerate has written the others.
             case ast.Call() if _is_operation(node, "create_table", tables.jobs):
-                return 0 if _mentions(node, "fair_by") else 2 if _mentions(node, "checkpoint") else 1
+                return _version_created_by(node)
             case ast.Call() if _is_operation(node, "add_column", tables.jobs) and _mentions(node, "checkpoint"):
                 return 2
             case ast.With(items=[item]) if _is_operation(item.context_expr, "batch_alter_table", tables.jobs):
@@ -354,10 +372,18 @@ def _version_in(path: Path, tables: Tables) -> int | None:
     return None
 
 
+def _version_created_by(create_table: ast.Call) -> int:
+    if _mentions(create_table, "fair_by"):
+        return 0
+    return 2 if _mentions(create_table, "checkpoint") else 1
+
+
 def _is_operation(node: ast.AST, operation: str, table: sa.Table) -> bool:
     match node:
-        case ast.Call(func=ast.Attribute(attr=called), args=[ast.Constant(value=table.name), *_], keywords=keywords) if called == operation:
-            schema = next((keyword.value for keyword in keywords if keyword.arg == "schema"), ast.Constant(None))
+        case ast.Call(func=ast.Attribute(attr=called), args=[ast.Constant(value=table.name), *_]) if (
+            called == operation
+        ):
+            schema = next((keyword.value for keyword in node.keywords if keyword.arg == "schema"), ast.Constant(None))
             return not isinstance(schema, ast.Constant) or schema.value == table.schema  # a computed one may be ours
     return False
 

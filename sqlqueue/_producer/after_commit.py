@@ -1,5 +1,5 @@
 """
-Follow a transaction in which jobs were pushed: send events and wakeups after its commit, or warn if it ends without one.
+Follows a transaction with pushes: sends events and wakeups after its commit, or warns if it ends without one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,15 @@ from .._database.schema import Tables
 from .._jobs.outcomes import Discard
 from .._telemetry.logs import log
 
-__all__ = ["ON_BEGIN", "LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
+__all__ = [
+    "ON_BEGIN",
+    "LocalWakeups",
+    "OpenTransaction",
+    "calling_line",
+    "follow_transaction",
+    "following",
+    "open_transaction",
+]
 
 Action = Callable[[], object]
 
@@ -47,12 +55,13 @@ class OpenTransaction:
         self.if_forgotten: list[Action] = []
         """Called if there was neither a commit nor a rollback."""
         self.pushes: list[Action | None] = []
-        """For each push what is called after the commit, if anything."""
+        """One entry for each push: its callback for after the commit, or None."""
         self.savepoints: dict[int, int] = {}
         """How many pushes there were when each savepoint began."""
         self.ending: finalize[Any, Any]
         """Calls `forgotten`, unless it is detached before."""
-        self._first = self._place = ""
+        self._first_name = ""
+        self._first_location = ""
         self._error_at_push: int | None = None
 
     def add(self, name: str, after_commit: Action | None = None) -> None:
@@ -60,13 +69,14 @@ class OpenTransaction:
         Note a push.
         """
         if not self.pushes:
-            self._first, self._place = name, calling_line()
+            self._first_name = name
+            self._first_location = calling_line()
             self._error_at_push = id(sys.exception())
         self.pushes.append(after_commit)
 
     def committed(self) -> None:
         """
-        Call all that was asked for.
+        Run the wakeups and the callbacks of the pushes.
         """
         for action in (*self.wakeups, *self.pushes):
             with suppress(Exception):  # it would look as if the commit had failed
@@ -75,7 +85,7 @@ class OpenTransaction:
 
     def closed(self) -> None:
         """
-        The session was closed without a commit or rollback. If an error since the push is the reason, that says more than a warning.
+        Warn that the session was closed without a commit or rollback, unless an error since the push explains it.
         """
         error = sys.exception()
         if error is None or id(error) == self._error_at_push or issubclass(type(error), Discard | GeneratorExit):
@@ -85,16 +95,20 @@ class OpenTransaction:
 
     def forgotten(self) -> None:
         """
-        Warn of pushes that were neither committed nor rolled back. The garbage collector may call it in the middle of any code.
+        Warn of pushes that were neither committed nor rolled back.
+
+        The garbage collector may call it in the middle of any code.
         """
         if not self.pushes:
             return
         others = len(self.pushes) - 1
+        noun = "push" if others == 1 else "pushes"
         log.warning(
-            "job %s was pushed at %s%s, but never committed, so it will not run: its session has ended without session.commit()",
-            self._first,
-            self._place,
-            f" (and {others} more push{'es' if others > 1 else ''})" if others else "",
+            "job %s was pushed at %s%s, but never committed, so it will not run: "
+            "its session has ended without session.commit()",
+            self._first_name,
+            self._first_location,
+            f" (and {others} more {noun})" if others else "",
         )
         for action in self.if_forgotten:
             action()
@@ -128,15 +142,16 @@ def follow_transaction(
     session: object, connection: sa.Connection | None = None, tables: Tables | None = None, wakes: bool = False
 ) -> OpenTransaction | None:
     """
-    Follow the transaction that a Session is in. Returns None for a Connection of the application's: its event comes before the
-    COMMIT, which is too early.
+    Follow the transaction that a Session is in. Returns None for a Connection of the application's: its event comes
+    before the COMMIT, which is too early.
     """
     root = session.get_transaction() if isinstance(session, Session) else None
     if root is None:
         return _own.get(session)
     opened = _open.get(root)
     if opened is None:
-        opened = _open[root] = OpenTransaction(connection, tables, wakes)
+        opened = OpenTransaction(connection, tables, wakes)
+        _open[root] = opened
         # It also runs when a session that was never closed is collected, and at the end of the process.
         opened.ending = finalize(root, opened.forgotten)
     return opened
@@ -161,12 +176,13 @@ def _awaiting_frame() -> FrameType | None:
     return None if parent is None else parent.gr_frame
 
 
-# For all sessions: to add listeners to a single one takes as long as a tenth of a push.
+# These listen to all sessions, because adding listeners to a single one would make a push 10 % slower.
 
 
 @event.listens_for(Session, "after_transaction_create")
 def _after_create(session: Session, transaction: SessionTransaction) -> None:
-    if transaction.nested and (opened := open_transaction(session)) is not None:
+    opened = open_transaction(session) if transaction.nested else None
+    if opened is not None:
         opened.savepoints[id(transaction)] = len(opened.pushes)
     for action in session.__dict__.get(ON_BEGIN, ()):
         action()
@@ -180,7 +196,8 @@ def _after_commit(session: Session) -> None:
         for action in opened.on_commit:
             action()
         # A session on a connection whose transaction began outside of it does not commit that one.
-        if (connection := opened.connection()) is not None and not connection.in_transaction():
+        connection = opened.connection()
+        if connection is not None and not connection.in_transaction():
             opened.committed()
 
 
@@ -190,7 +207,8 @@ def _after_rollback(session: Session) -> None:
     if savepoint is None:
         _forget(session)
     elif (opened := open_transaction(session)) is not None:
-        del opened.pushes[opened.savepoints.get(id(savepoint), 0) :]  # one that is not known began before the first push
+        kept = opened.savepoints.get(id(savepoint), 0)  # an unknown savepoint began before the first push
+        del opened.pushes[kept:]
 
 
 @event.listens_for(Session, "after_transaction_end")
@@ -218,8 +236,9 @@ class LocalWakeups:
     @contextmanager
     def subscribe(self, queues: Iterable[str], wake: Action) -> Iterator[None]:
         """
-        Inside the block, call `wake` after each commit of a push to these queues, or to any queue if none is named. It is called in
-        the thread that commits.
+        Inside the block, call `wake` after each commit of a push to these queues, or to any queue if none is named.
+
+        It is called in the thread that commits.
         """
         process = os.getpid()
 

@@ -33,24 +33,33 @@ __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
 
 CurrentSession: TypeAlias = Callable[[], object]
 
-OWN_LOCK = "enqueue_now() commits on a connection of its own, and {}. Call enqueue() to push in that transaction, or commit it first"
+OWN_LOCK = (
+    "enqueue_now() commits on a connection of its own, and {}. "
+    "Call enqueue() to push in that transaction, or commit it first"
+)
 
 
 def check_current_session(source: CurrentSession | None) -> CurrentSession | None:
     """
+    Check the option `current_session`, and return it.
+
     Raises:
         OptionError: it cannot be called, or it makes a new session at each call.
     """
     if isinstance(source, sessionmaker | type) or is_async_instance(source, "async_sessionmaker"):
-        raise OptionError("current_session must return the session that is in use. A factory makes a new one, which nobody would commit")
+        raise OptionError(
+            "current_session must return the session that is in use. "
+            "A factory makes a new one, which nobody would commit"
+        )
     if source is not None and not callable(source):
-        raise OptionError(f"current_session must be a scoped_session or a function that returns a session, got {type(source).__name__}")
+        kind = type(source).__name__
+        raise OptionError(f"current_session must be a scoped_session or a function that returns a session, got {kind}")
     return source
 
 
 class Enqueuer:
     """
-    Chooses the transaction of `enqueue` and `enqueue_now`. Neither ever stands in for the other.
+    Chooses the transaction of `enqueue` and `enqueue_now`. Neither ever falls back to the other.
 
     Args:
         is_faked: whether pushes are only recorded, so that they need no database.
@@ -73,16 +82,17 @@ class Enqueuer:
     def joining(self, session: object) -> AbstractContextManager[None]:
         return joining(self, session, takes_any_session=self._is_faked())
 
-    def send(self, job: BoundJob, alone: Callable[[], object]) -> None:
+    def send(self, job: BoundJob, send_now: Callable[[], object]) -> None:
         """
-        Let the send of a task join the transaction of `joining`. If there is none, call `alone`.
+        Let the send of a task join the transaction of `joining`. If there is none, call `send_now`.
         """
-        if (block := current_block(self)) is None or self._is_faked() or not block.is_joinable:
-            alone()
+        block = current_block(self)
+        if block is None or self._is_faked() or not block.is_joinable:
+            send_now()
         elif block.session is block.sync:
             self.enqueue(job)
         else:
-            add_send(block.sync, job, alone)
+            add_send(block.sync, job, send_now)
 
     def would_wait_for_itself(self, database: QueueDatabase) -> bool:
         """
@@ -121,7 +131,8 @@ class Enqueuer:
         own: Any = sync_session(session) or getattr(session, "sync_connection", session)
         if self._warns_if_closed and handler is None and block is None and issubclass(type(own), Session):
             warn_if_closed(own, method)
-        if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):  # by type, because of mocks
+        # Checked by type, because a mock passes isinstance.
+        if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):
             return session, lambda: None
         return session, partial(sessions.follow, own)
 
@@ -132,7 +143,8 @@ class Enqueuer:
         if sessions is None or sessions.handler is None:
             return None
         database, argument, session = sessions.handler
-        if database.shards is self._database.shards or not (self._database.is_configured or self._database.shards):  # of one queue
+        is_same_queue = database.shards is self._database.shards
+        if is_same_queue or not (self._database.is_configured or self._database.shards):
             return argument
         bind = jobs_bind(session, database.tables) if isinstance(session, Session) else session
         ours = self._database.shards.values() or [self._database]
@@ -140,6 +152,8 @@ class Enqueuer:
 
     def _current(self, method: str) -> object:
         """
+        Return the session of the open `joining` block, or else the application's current one.
+
         Raises:
             NotTransactional: there is no current session.
         """
@@ -158,14 +172,16 @@ class Enqueuer:
                 cause = error
             if session is not None or self._is_faked():
                 return session
-            why = f"current_session {'returned None' if cause is None else f'raised {type(cause).__name__}'}"
+            why = "current_session returned None" if cause is None else f"current_session raised {type(cause).__name__}"
         raise NotTransactional(
-            f"{method}() has no session to push in: {why}. Supply one with Queue(current_session=…) or {method.replace('enqueue', 'push')}"
-            f"(session, …), or call {method.replace('enqueue', 'enqueue_now')}(…), which commits by itself"
+            f"{method}() has no session to push in: {why}. "
+            f"Supply one with Queue(current_session=…) or {method.replace('enqueue', 'push')}(session, …), "
+            f"or call {method.replace('enqueue', 'enqueue_now')}(…), which commits by itself"
         ) from cause
 
     def enqueue_now(self, work: Pushable, /) -> Pushed:
-        return self._plan_now(work)[0]()
+        push, _ = self._plan_now(work)
+        return push()
 
     async def enqueue_now_async(self, work: Pushable, /) -> Pushed:
         push, engine = self._plan_now(work)
@@ -189,7 +205,8 @@ class Enqueuer:
         if self._is_faked():
             return partial(work.push, None), None  # type: ignore[arg-type]
         is_here = run is not None and database.shard in (None, run.host.shard)
-        if is_here and sessions is not None and (connection := sessions.test_connection) is not None:
+        connection = sessions.test_connection if is_here and sessions is not None else None
+        if connection is not None:
             return partial(work.push, connection), connection.engine
         if (engine := database.in_memory_engine) is not None:
             return partial(_push_in_memory, work, engine), engine
@@ -200,18 +217,21 @@ class Enqueuer:
 
     def _choose_shard(self, work: Workflow, running: str | None) -> tuple[QueueDatabase, Workflow]:
         """
-        The one that the work names, or else that of the running job.
+        Choose the shard that the work names, or else the shard of the running job.
         """
-        if len(names := shards_in(work) or {running} & self._database.shards.keys()) != 1:
-            raise OptionError("shard: enqueue_now() has no session that tells the shard, so name one with options(shard=…)")
-        return self._database.on_shard(name := names.pop()), with_shard(work, name)
+        names = shards_in(work) or {running} & self._database.shards.keys()
+        if len(names) != 1:
+            raise OptionError("shard: enqueue_now() has no session to infer it from, so name one with options(shard=…)")
+        name = names.pop()
+        return self._database.on_shard(name), with_shard(work, name)
 
     def _holds_write_lock(self, sessions: RunSessions | None, database: QueueDatabase) -> bool:
         """
         Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
         """
         with suppress(NotTransactional, sa.exc.SQLAlchemyError):
-            session = sessions.handler[2] if sessions is not None and sessions.handler is not None else self._current("enqueue")
+            handler = None if sessions is None else sessions.handler
+            session = self._current("enqueue") if handler is None else handler[2]
             if isinstance(session, Session) and session.in_transaction():
                 bind = jobs_bind(session, self._database.tables)
                 # Asked for its connection, a session may begin, and a BEGIN recipe may take the lock.
@@ -222,11 +242,14 @@ class Enqueuer:
 
     def _push_and_commit(self, work: Pushable, database: QueueDatabase) -> Pushed:
         """
-        Not in the application's pool: requests that each hold a connection and wait for a second one would exhaust it.
+        Push and commit in the queue's own pool.
+
+        Requests that each hold a connection and wait for a second one would exhaust the application's.
         """
         locks_rows = database_of(database.engine.dialect).locks_rows
+        tries = 2 if locks_rows else 1  # a lost connection is replaced once
         try:
-            pushed, opened = database.write(partial(_push, work), tries=2 if locks_rows else 1)  # again on a new connection
+            pushed, opened = database.write(partial(_push, work), tries=tries)
         except DBAPIError as error:
             if kind_of(error) is not ErrorKind.CONFLICT:
                 raise
@@ -243,7 +266,8 @@ def _push(work: Pushable, connection: sa.Connection) -> tuple[Pushed, OpenTransa
 
 def _push_in_memory(work: Pushable, engine: sa.Engine) -> Pushed:
     with engine.connect() as connection:
-        if database_of(connection.dialect).holds_write_lock(connection):  # it is the caller's connection, and would commit their work
+        # It is the caller's connection, and would commit their work.
+        if database_of(connection.dialect).holds_write_lock(connection):
             raise _own_lock_error()
         pushed, opened = _push(work, connection)
         connection.commit()
@@ -256,4 +280,5 @@ def _own_lock_error() -> LockTimeout:
 
 
 def _run_sessions() -> RunSessions | None:
-    return None if (run := current_run()) is None else sessions_of(run)
+    run = current_run()
+    return None if run is None else sessions_of(run)

@@ -26,27 +26,27 @@ __all__ = ["add_send", "watch_commit"]
 @dataclass(slots=True)
 class _Send:
     job: BoundJob
-    alone: Callable[[], object]
-    """Commits it by itself."""
+    send_now: Callable[[], object]
+    """Writes the job in a transaction of its own."""
     savepoint: int | None
-    """The identity of the innermost one whose rollback would drop it."""
+    """The `id()` of the innermost savepoint whose rollback would drop this send."""
 
 
 class _PendingSends:
     """
-    Those of one outermost transaction.
+    The unwritten sends of one outermost transaction.
     """
 
     def __init__(self, root: SessionTransaction) -> None:
-        self.sends = deque[_Send]()
+        self.sends: deque[_Send] = deque()
         self.has_released_savepoint = False
         self.unwritten = OpenTransaction(None, None, False)
-        """Has a push for each send, and warns of them as of any that are never committed."""
+        """Counts each send as a push, for the warning about pushes that are never committed."""
         self.unwritten.ending = finalize(root, self.unwritten.forgotten)
 
     def write(self, session: Session) -> None:
         """
-        Not inside a savepoint, whose rollback would take earlier sends with it.
+        Push the pending sends, except inside a savepoint, whose rollback would also drop the earlier ones.
         """
         while self.sends and not session.in_nested_transaction():  # other asyncio tasks may add some meanwhile
             self.sends[0].job.push(session)  # if it raises it stays, so that no later commit succeeds without it
@@ -63,7 +63,9 @@ _pending: WeakKeyDictionary[SessionTransaction, _PendingSends] = WeakKeyDictiona
 
 def watch_commit(session: Session) -> None:
     """
-    For this session alone: other sessions pay nothing, and other threads may be calling the listeners of the class.
+    Add the listeners to this session only.
+
+    Other sessions pay nothing, and other threads may be calling the listeners of the class.
     """
     if _before_commit not in session.dispatch.before_commit:
         event.listen(session, "before_commit", _before_commit)
@@ -72,18 +74,20 @@ def watch_commit(session: Session) -> None:
         event.listen(session, "after_transaction_end", _after_end)
 
 
-def add_send(session: Session, job: BoundJob, alone: Callable[[], object]) -> None:
-    root = session.get_transaction() or session.begin()  # which sends nothing. Without it a rollback would fire no event
+def add_send(session: Session, job: BoundJob, send_now: Callable[[], object]) -> None:
+    root = session.get_transaction() or session.begin()  # sends no SQL; without it a rollback would fire no event
     pending = _pending.get(root) or _pending.setdefault(root, _PendingSends(root))
-    pending.sends.append(_Send(job, alone, _identity(session.get_nested_transaction())))
+    pending.sends.append(_Send(job, send_now, _identity(session.get_nested_transaction())))
     pending.unwritten.add(job.name)
-    # A listener can write, and may be called after ours. If earlier sends wait, ours is still to come, or is writing them.
+    # A send from a listener is written at once, because our `before_commit` may have run already. If earlier sends are
+    # pending, it has yet to run or is writing them.
     if len(pending.sends) == 1 and sys.modules.get("greenlet") and in_greenlet():
         pending.write(session)
 
 
 def _known(session: Session) -> _PendingSends | None:
-    return None if (root := session.get_transaction()) is None else _pending.get(root)
+    root = session.get_transaction()
+    return None if root is None else _pending.get(root)
 
 
 def _identity(savepoint: SessionTransaction | None) -> int | None:
@@ -107,26 +111,34 @@ def _after_commit(session: Session) -> None:
                 send.savepoint = _identity(outer)
         pending.has_released_savepoint = True
         return
-    for send in list(pending.sends):  # of other asyncio tasks, while the commit was under way
+    for send in list(pending.sends):  # added by other asyncio tasks during the commit
         try:
-            send.alone()
+            send.send_now()
         except Exception as error:  # it would look as if the commit had failed
-            log.error("task %s was sent during a commit, and could not be written afterwards: %s", send.job.name, type(error).__name__)
+            log.error(
+                "task %s was sent during a commit, and could not be written afterwards: %s",
+                send.job.name,
+                type(error).__name__,
+            )
     pending.keep([])
 
 
 def _after_rollback(session: Session) -> None:
-    if (pending := _known(session)) is not None and not session.in_nested_transaction():
+    pending = _known(session)
+    if pending is not None and not session.in_nested_transaction():
         pending.keep([])
 
 
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
     if (pending := _pending.pop(transaction, None)) is not None:
         pending.unwritten.closed()
-    elif transaction.nested and (pending := _known(session)) is not None:
+        return
+    pending = _known(session) if transaction.nested else None
+    if pending is not None:
         pending.keep([send for send in pending.sends if send.savepoint != id(transaction)])
         was_released = pending.has_released_savepoint
         pending.has_released_savepoint = False
         if was_released:  # perhaps by the outermost commit, whose `before_commit` has found the savepoint open
-            with suppress(InvalidRequestError):  # in the savepoint's own `with` block: then that commit is still to come
+            # Writing fails inside the savepoint's own `with` block. Then the outermost commit is still to come.
+            with suppress(InvalidRequestError):
                 pending.write(session)

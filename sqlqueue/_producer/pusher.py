@@ -83,7 +83,7 @@ class Interceptor(Protocol):
 
     def recipient(self, session: object, /) -> Recipient | None:
         """
-        What takes the pushes of this session. None for the database.
+        Return the recipient of this session's pushes, or None if they go to the database.
         """
 
     def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool: ...
@@ -91,7 +91,9 @@ class Interceptor(Protocol):
 
 class Pusher:
     """
-    Writes jobs on the caller's connection, in the caller's transaction. That of a queue with shards hands each call to that of a shard.
+    Writes jobs on the caller's connection, in the caller's transaction.
+
+    With shards, it forwards each call to the shard's pusher.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
@@ -102,7 +104,7 @@ class Pusher:
         self.has_pushed: bool = False
         self.enqueuer: Enqueuer = Enqueuer(database, lambda: self._takes_any_session)
         self.root: Pusher = self
-        """That of the whole queue."""
+        """The pusher of the whole queue."""
         self.shard: str | None = None
         self._shards: Mapping[str, Pusher] = {}
         self._database = database
@@ -113,8 +115,11 @@ class Pusher:
 
     def add_shard(self, name: str, listeners: Listeners) -> Pusher:
         pusher = copy(self)
-        pusher.shard, pusher.local_wakeups = name, LocalWakeups()
-        pusher._shards, pusher._listeners, pusher._interceptors = {}, listeners, []  # noqa: SLF001  # a Pusher
+        pusher.shard = name
+        pusher.local_wakeups = LocalWakeups()
+        pusher._shards = {}  # noqa: SLF001  # a Pusher
+        pusher._listeners = listeners  # noqa: SLF001  # a Pusher
+        pusher._interceptors = []  # noqa: SLF001  # a Pusher
         self._shards = {**self._shards, name: pusher}
         return pusher
 
@@ -122,7 +127,9 @@ class Pusher:
         """
         The pusher of the shard that a call is for, or else this one.
         """
-        name = find_shard(self._database, session, named, method, connects=not self._takes_any_session) if self._shards else None
+        if not self._shards:
+            return self
+        name = find_shard(self._database, session, named, method, connects=not self._takes_any_session)
         return self if name is None else self._shards[name]
 
     def connection(self, session: object, method: str) -> sa.Connection:
@@ -141,13 +148,13 @@ class Pusher:
     @contextmanager
     def intercepted_by(self, interceptor: Interceptor) -> Iterator[None]:
         """
-        Give every push of all threads to `interceptor` inside the block. Of nested blocks the innermost counts.
+        Give every push of all threads to `interceptor` inside the block. If blocks are nested, the innermost gets them.
         """
         self._interceptors.append(interceptor)
         try:
             yield
         finally:
-            self._interceptors.remove(interceptor)  # not the last one: in other threads blocks may end in another order than they began
+            self._interceptors.remove(interceptor)  # not pop(): blocks in different threads may end in any order
 
     @property
     def _takes_any_session(self) -> bool:
@@ -155,14 +162,16 @@ class Pusher:
 
     def recipient(self, session: object) -> Recipient | None:
         """
-        What takes the pushes of this session in a test. None for the database.
+        Return the test's recipient of this session's pushes, or None if they go to the database.
         """
         return self._interceptors[-1].recipient(session) if self._interceptors else None
 
     def check_session(self, session: object, method: str) -> None:
         """
+        Check the first argument of `method`, unless pushes are faked.
+
         Raises:
-            TypeError: `method` does not take this first.
+            TypeError: it is not the kind of session or connection that the method takes.
         """
         if not self._takes_any_session:
             check_session(session, method)
@@ -182,35 +191,46 @@ class Pusher:
         """
         check_job_name(name)
         if not isinstance(payload, Mapping):
-            raise ArgumentError(f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}")
-        job = BoundJob(name, to_json(encode_untyped(payload)), self.registry.push_options(name, PushOptions.of(options)), self)
+            raise ArgumentError(
+                f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}"
+            )
+        text = to_json(encode_untyped(payload))
+        job = BoundJob(name, text, self.registry.push_options(name, PushOptions.of(options)), self)
         if self.registry.knows(name):
             self._warn_if_unfit(job)
         return self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
 
     def _warn_if_unfit(self, job: BoundJob) -> None:
         """
-        It is no error, because the workers may have newer code than this process.
+        Warn if the arguments do not match the handler. It is not an error, because the workers may have newer code.
         """
         try:
             self.registry.find(job.name).signature.decode(from_json(job.payload))
         except RegistrationError:  # its annotations cannot be resolved here
             pass
         except ArgumentError as error:
-            log.warning("job %s is pushed by name at %s, but will fail on workers with this code: %s", job.name, calling_line(), str(error))
+            log.warning(
+                "job %s is pushed by name at %s, but will fail on workers with this code: %s",
+                job.name,
+                calling_line(),
+                str(error),
+            )
 
     def bind_event(self, event: object, required: bool) -> list[BoundJob]:
         """
         Bind a job for each subscriber to an event.
         """
         if not is_event_class(type(event)):
-            raise TypeError(f"publish takes an event, an instance of a dataclass or pydantic model, got {type(event).__name__}")
+            raise TypeError(
+                f"publish takes an event, an instance of a dataclass or pydantic model, got {type(event).__name__}"
+            )
         self.registry.import_all()
         jobs = []
         for job, payload, is_sensitive in self.registry.payloads(event):
             bound = BoundJob(job.name, to_json(payload), self.registry.push_options(job.name, NO_PUSH_OPTIONS), self)
-            # A subscriber by name may have a class without the mark.
-            jobs.append(self._encrypted(bound, lambda argument: False) if is_sensitive and self.registry.keyring else bound)
+            if is_sensitive and self.registry.keyring:  # a subscriber by name may have a class that is not sensitive
+                bound = self._encrypted(bound, lambda argument: False)
+            jobs.append(bound)
         if required and not jobs:
             raise UnknownJob(f"nobody in this process subscribes to {self.registry.event_name(type(event))}")
         return jobs
@@ -219,17 +239,20 @@ class Pusher:
         """
         Write one job.
         """
-        if self._shards and (pusher := self.routed(session, "push", [job.options.shard])) is not self:
+        pusher = self.routed(session, "push", [job.options.shard]) if self._shards else self
+        if pusher is not self:
             return pusher.push(session, job)
         job = self._prepare(job, {})
         if (recipient := self.recipient(session)) is not None:
-            return self._placed(recipient.push(session, with_shard(job, self.shard)))
+            return self._with_shard_name(recipient.push(session, with_shard(job, self.shard)))
         if isinstance(session, scoped_session):
             session = session()
         opened = open_transaction(session)
-        connection = opened.connection() if opened is not None and opened.tables is self._tables and self.shard is None else None
-        # Checked at the first push of the transaction. A savepoint only exists once the session was asked for the connection in it.
-        # A listener of the commit may push before ours has forgotten the transaction.
+        connection = None
+        if opened is not None and opened.tables is self._tables and self.shard is None:
+            connection = opened.connection()
+        # Reuse the connection that the transaction's first push has checked. But a commit listener may push after the
+        # transaction has ended, and a savepoint only begins when the session is asked for its connection.
         if opened and connection and connection.in_transaction() and not cast(Session, session).in_nested_transaction():
             wakes = opened.wakes
         else:
@@ -244,13 +267,14 @@ class Pusher:
         if pushed.created or job.options.on_conflict == "replace":
             opened = opened or follow_transaction(session, connection, self._tables, wakes)
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
-        return pushed if self.shard is None else self._placed(pushed)
+        return pushed if self.shard is None else self._with_shard_name(pushed)
 
     def push_many(self, session: AnySession, jobs: Sequence[BoundJob], method: str) -> int:
         """
         Write many jobs. Returns how many are new.
         """
-        if (pusher := self.routed(session, method, (job.options.shard for job in jobs if isinstance(job, BoundJob)))) is not self:
+        pusher = self.routed(session, method, (job.options.shard for job in jobs if isinstance(job, BoundJob)))
+        if pusher is not self:
             return pusher.push_many(session, jobs, method)
         filled: dict[tuple[str, int], PushOptions] = {}
         jobs = [self._prepare(job, filled) for job in jobs]
@@ -272,7 +296,9 @@ class Pusher:
 
     def push_workflows(self, session: AnySession, workflows: Iterable[Workflow], batch: int | None = None) -> Written:
         """
-        Write what can start now of chains, batches and jobs. The rest is written when its time comes. Call it on a `routed` pusher.
+        Write the jobs of these workflows that can start now.
+
+        The others are written later. Call it on a `routed` pusher.
 
         Args:
             batch: the running batch that they become members of.
@@ -298,8 +324,9 @@ class Pusher:
             written = enqueue(connection, self._tables, [(workflow, batch) for workflow in workflows], wakes)
             if batch is not None:
                 append_changes(connection, self._tables, {batch: Change(total=written.count, pending=written.count)})
-        if written.count and (opened := follow_transaction(session, connection, self._tables, wakes)) is not None:
-            # Of an empty batch only a callback was written.
+        opened = follow_transaction(session, connection, self._tables, wakes) if written.count else None
+        if opened is not None:
+            # An empty batch writes only its callback.
             jobs = [job for job, _ in written.created] or [job for workflow in workflows for job in jobs_in(workflow)]
             self._after_writing(opened, jobs, written.created)
         return written
@@ -308,12 +335,13 @@ class Pusher:
         """
         `push_workflows` for one chain or batch.
         """
-        if self._shards and (pusher := self.routed(session, "push", shards_in(workflow))) is not self:
+        pusher = self.routed(session, "push", shards_in(workflow)) if self._shards else self
+        if pusher is not self:
             return pusher.push_workflow(session, workflow)
         pushed = self.push_workflows(session, [workflow]).pushed
-        return NOTHING if pushed is None else self._placed(pushed)
+        return NOTHING if pushed is None else self._with_shard_name(pushed)
 
-    def _placed(self, pushed: Pushed) -> Pushed:
+    def _with_shard_name(self, pushed: Pushed) -> Pushed:
         return replace(pushed, shard=self.shard)
 
     def delete(self, session: AnySession, wanted: int | str, shard: str | None = None, /) -> bool:
@@ -330,7 +358,7 @@ class Pusher:
 
     def payload_of(self, session: AnySession, id: int, shard: str | None) -> str | None:
         """
-        That of a queued job, if the caller's transaction can see it.
+        Return the payload of a queued job, if the caller's transaction can see it.
         """
         if (pusher := self.routed(session, "push", [shard])) is not self:
             return pusher.payload_of(session, id, None)
@@ -349,7 +377,8 @@ class Pusher:
             return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6, self.shard)
         connection = self.connection(session, "once")  # the keys are where the jobs are
         with writing_arguments(connection):
-            if (former := former_once_key(key)) is not None and taken_among(connection, self._tables, [former]):
+            former = former_once_key(key)
+            if former is not None and taken_among(connection, self._tables, [former]):
                 return False
             return take_once(connection, self._tables, stored, kept_for)
 
@@ -361,7 +390,8 @@ class Pusher:
             return pusher.signal(session, key, value, expire_after)
         key = check_step_name(key, "key")
         keep = seconds(expire_after, "expire_after")
-        if len(text := write_value(Serializer("value", Any).encode(value))) > MAX_SIGNAL_BYTES:
+        text = write_value(Serializer("value", Any).encode(value))
+        if len(text) > MAX_SIGNAL_BYTES:
             raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
         if (recipient := self.recipient(session)) is not None:
             return recipient.signal(session, key, read_value(text, "value"), self.shard)
@@ -385,8 +415,9 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         prepared = [self._prepare(job, filled) for job in jobs]
-        for job in prepared if JobPushing in self._listeners.kinds else ():
-            self._emit(JobPushing, job)
+        if JobPushing in self._listeners.kinds:
+            for job in prepared:
+                self._emit(JobPushing, job)
         return prepared
 
     def write_prepared(self, connection: sa.Connection, workflow: Workflow) -> Written:
@@ -402,6 +433,8 @@ class Pusher:
 
     def check_tables(self, connection: sa.Connection, jobs: Iterable[BoundJob]) -> None:
         """
+        Check that the tables support the options of these jobs.
+
         Raises:
             UnusableDatabase: the tables are too old for an option of these jobs.
         """
@@ -410,11 +443,14 @@ class Pusher:
 
     def checked_task(self, name: str, payload: str, given: PushOptions) -> BoundJob:
         """
-        Bind a task, and do all that a push does before it writes. Its message is encrypted whether the task is sensitive or not.
+        Bind a task, and do all that a push does before it writes.
+
+        Its message is encrypted whether the task is sensitive or not.
         """
         job = BoundJob(name, payload, self.registry.push_options(name, given), self)
         job = self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
-        return replace(self._shards.get(str(job.options.shard), self)._prepare(job, {}), pusher=self)  # noqa: SLF001  # a Pusher
+        pusher = self._shards.get(str(job.options.shard), self)
+        return replace(pusher._prepare(job, {}), pusher=self)  # noqa: SLF001  # a Pusher
 
     def prepared(self, workflow: Workflow) -> Workflow:
         """
@@ -428,24 +464,26 @@ class Pusher:
         Check a job before anything is sent, encrypt its sensitive arguments, and fill in its headers.
 
         Args:
-            filled: the options of jobs whose headers have been filled in. Those of equal jobs are filled in once.
+            filled: a cache of options with their headers filled in, so that equal jobs share that work.
         """
         if not isinstance(job, BoundJob):
-            raise TypeError(f"a bound job is made with job.bind(…), got {type(job).__name__}")
+            raise TypeError(f"expected a bound job from job.bind(…), got {type(job).__name__}")
         if job.options.shard is not None and self._database.on_shard(job.options.shard).shard != self.shard:
             raise OptionError(f"shard: {job.name} names another shard than {self.shard}")
         if len(job.payload) > self._max_payload:
             self._check_size(job)
         job = job.for_push()
-        # Another queue may have bound it. A job of a stored schedule may have no pusher.
-        if self.registry.keyring.ids and any(pusher and pusher.registry.is_sensitive(job.name) for pusher in {self, job.pusher}):
-            job = self._encrypted(job, self.registry.may_show(job.name))
+        if self.registry.keyring.ids:
+            pushers = {self, job.pusher}  # another queue may have bound it; a job of a stored schedule may have none
+            if any(pusher and pusher.registry.is_sensitive(job.name) for pusher in pushers):
+                job = self._encrypted(job, self.registry.may_show(job.name))
         if not self.headers.functions and tracing.tracer is None:
             return job
-        place = job.name, id(job.options)
-        if place not in filled:
-            filled[place] = replace(job.options, headers=self.headers.filled(job.name, job.options.headers, str(job.options.queue)))
-        return replace(job, options=filled[place])
+        key = (job.name, id(job.options))
+        if key not in filled:
+            headers = self.headers.filled(job.name, job.options.headers, str(job.options.queue))
+            filled[key] = replace(job.options, headers=headers)
+        return replace(job, options=filled[key])
 
     def _encrypted(self, job: BoundJob, may_show: Callable[[str], bool]) -> BoundJob:
         self._check_size(job)
@@ -453,7 +491,7 @@ class Pusher:
 
     def _check_size(self, job: BoundJob) -> None:
         """
-        The limit is for the plain text. An encrypted payload has passed it.
+        Check `max_payload`, which applies to the plain text. An encrypted payload was checked before its encryption.
         """
         if len(job.payload) > self._max_payload and not is_encrypted(from_json(job.payload)):
             size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
@@ -463,7 +501,7 @@ class Pusher:
         self, opened: OpenTransaction | None, jobs: Sequence[BoundJob], created: Sequence[tuple[BoundJob, int | None]]
     ) -> None:
         """
-        Emit events, and ask for what has to follow the commit.
+        Emit `JobPushed`, and register the events and wakeups that follow the commit.
 
         Args:
             jobs: those that were written or have replaced another job.
@@ -473,7 +511,8 @@ class Pusher:
         if JobPushed in self._listeners.kinds:
             self._emit_all(JobPushed, created)
         if opened is not None and jobs:
-            opened.add(jobs[0].name, partial(self._emit_all, JobCommitted, created) if JobCommitted in self._listeners.kinds else None)
+            has_listener = JobCommitted in self._listeners.kinds
+            opened.add(jobs[0].name, partial(self._emit_all, JobCommitted, created) if has_listener else None)
             if self.local_wakeups.subscribers:
                 self.local_wakeups.add_to(opened, {str(job.options.queue) for job in jobs})
 
@@ -482,14 +521,16 @@ class Pusher:
             self._emit(kind, job, id=id)
 
     def _emit(self, kind: type[Event], job: BoundJob, **fields: Any) -> None:
-        self._listeners.emit(kind, name=job.name, queue=job.options.queue, headers=without_own_headers(job.options.headers or {}), **fields)
+        headers = without_own_headers(job.options.headers or {})
+        self._listeners.emit(kind, name=job.name, queue=job.options.queue, headers=headers, **fields)
 
 
 @contextmanager
 def writing_arguments(connection: sa.Connection) -> Iterator[None]:
     """
-    Write on the caller's connection in this block. An error of the database is raised as it is, but SQLAlchemy does not print the
-    arguments of the job in its text.
+    Write on the caller's connection in this block.
+
+    An error of the database is raised as it is, but SQLAlchemy does not print the arguments of the job in its text.
     """
     try:
         with database_of(connection.dialect).writing(connection):

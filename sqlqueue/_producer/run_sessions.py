@@ -1,8 +1,9 @@
 """
 The sessions that `enqueue` uses during one run of a job.
 
-A plain handler's `enqueue` goes to the application's current session. A scoped_session always supplies one, also where nobody commits it.
-So the run fails rather than lose the job, and the session is rolled back, or the next job of the thread would commit what is left.
+A plain handler's `enqueue` goes to the application's current session. A scoped_session always supplies one, also where
+nobody commits it. So the run fails rather than lose the job, and the session is rolled back, or the next job of the
+thread would commit what is left.
 """
 
 from __future__ import annotations
@@ -46,16 +47,20 @@ class _Transaction:
     @property
     def has_pushes(self) -> bool:
         """
-        False after the rollback of a savepoint around all of them.
+        Whether any push is left. The rollback of a savepoint may have undone them all.
         """
         return self.opened is None or bool(self.opened.pushes)
 
     def roll_back(self) -> None:
         # Async handlers may share the session of their thread, and then lose their jobs too.
-        for tell in self.opened.if_forgotten if self.opened is not None and self.has_pushes else ():
-            tell()
+        if self.opened is not None and self.has_pushes:
+            for notify in self.opened.if_forgotten:
+                notify()
         with suppress(Exception):  # a broken connection commits nothing either
-            zope.roll_back(self.session) if isinstance(self.session, Session) else self.session.rollback()
+            if isinstance(self.session, Session):
+                zope.roll_back(self.session)
+            else:
+                self.session.rollback()
 
     def committed(self, *event_arguments: object) -> None:
         self.is_committed = True
@@ -68,31 +73,34 @@ class RunSessions:
 
     def __init__(self, test_connection: sa.Connection | None = None) -> None:
         self.handler: tuple[QueueDatabase, object, Session | sa.Connection] | None = None
-        """While a transactional handler runs: its queue's database, its argument, and the synchronous session in that."""
+        """While a transactional handler runs: its database, its session argument, and the sync session behind that."""
         self.test_connection = test_connection
-        """That of `queue.drain(connection)`. Its transaction belongs to the test."""
+        """The connection given to `queue.drain()`. Its transaction belongs to the test."""
         self._transactions: list[_Transaction] = []
         self._has_lost_jobs = False
 
     def follow(self, session: Session | sa.Connection) -> None:
         """
-        Call it after an enqueue in a session that the worker does not commit.
+        Track the transaction of an enqueue in a session that the worker does not commit.
         """
         root = session.get_transaction()
         if root is None or any(followed.root is root for followed in self._transactions):
             return
-        self._forget([followed for followed in self._transactions if not (followed.is_open or followed.outlasts_handler)])
+        ended = [followed for followed in self._transactions if not (followed.is_open or followed.outlasts_handler)]
+        self._forget(ended)
         if isinstance(session, sa.Connection):
-            self._transactions.append(transaction := _Transaction(session, session, root))
+            transaction = _Transaction(session, session, root)
+            self._transactions.append(transaction)
             event.listen(session, "commit", transaction.committed)
         elif (opened := open_transaction(session)) is not None:  # else it was a duplicate, and nothing was written
-            self._transactions.append(transaction := _Transaction(session, opened.connection(), root, opened))
+            transaction = _Transaction(session, opened.connection(), root, opened)
+            self._transactions.append(transaction)
             opened.on_commit.append(transaction.committed)
             opened.if_forgotten.append(partial(setattr, self, "_has_lost_jobs", True))
 
     def handler_returned(self) -> None:
         """
-        What the handler has not rolled back itself has to be committed, by middleware at the latest.
+        Mark the transactions that the handler has left open. Middleware has to commit them.
         """
         for transaction in self._transactions:
             transaction.outlasts_handler = transaction.is_open
@@ -106,14 +114,17 @@ class RunSessions:
         """
         Whether `close` has to be called through `greenlet_spawn`.
         """
-        return any(tx.is_open and tx.connection is not None and tx.connection.dialect.is_async for tx in self._transactions)
+        connections = (followed.connection for followed in self._transactions if followed.is_open)
+        return any(connection is not None and connection.dialect.is_async for connection in connections)
 
     def close(self) -> None:
         """
         Roll back what is still open. Call it after the last middleware.
         """
         for followed in self._transactions:
-            self._has_lost_jobs |= (followed.is_open or followed.outlasts_handler) and not followed.is_committed and followed.has_pushes
+            needs_commit = followed.is_open or followed.outlasts_handler
+            if needs_commit and not followed.is_committed and followed.has_pushes:
+                self._has_lost_jobs = True
             if followed.is_open and (self.test_connection is None or followed.connection is not self.test_connection):
                 followed.roll_back()
         self._forget(self._transactions[:])
@@ -123,11 +134,13 @@ class RunSessions:
         Close, and return the error of the run: its own, or ours if it would otherwise end and lose jobs.
         """
         self.close()
-        has_lost_jobs, self._has_lost_jobs = self._has_lost_jobs, False  # the run of a chunk may call its handler again
+        has_lost_jobs = self._has_lost_jobs
+        self._has_lost_jobs = False  # the run of a chunk may call its handler again
         if not has_lost_jobs or not (error is None or issubclass(type(error), Discard)):
             return error
         return NotTransactional(
-            "the handler has called enqueue(), and nobody has committed the current session, so that job does not exist: "
+            "the handler has called enqueue(), and nobody has committed the current session, "
+            "so that job does not exist: "
             "commit the session, let the handler take a Session as its first parameter, or call enqueue_now()"
         )
 
@@ -140,8 +153,10 @@ class RunSessions:
 
 def sessions_of(run: HandlerRun) -> RunSessions:
     """
-    Made when a run first needs them, as most never do.
+    Return the sessions of a run. They are created on first use, as most runs never need them.
     """
-    if not isinstance(sessions := run.sessions, RunSessions):
-        sessions = run.sessions = RunSessions(run.host.test_connection)
+    sessions = run.sessions
+    if not isinstance(sessions, RunSessions):
+        sessions = RunSessions(run.host.test_connection)
+        run.sessions = sessions
     return sessions

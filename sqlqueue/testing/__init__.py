@@ -1,8 +1,8 @@
 """
 For the tests of an application: record pushes, run jobs in the test, let time pass, let a worker die.
 
-`Queue.fake`, `Queue.inline` and `Queue.drain` are the usual way in. Import `Clock` and `worker_dies` from here. pytest finds the
-fixtures in `sqlqueue.testing.plugin` by itself.
+`Queue.fake`, `Queue.inline` and `Queue.drain` are the usual way in. Import `Clock` and `worker_dies` from here. pytest
+finds the fixtures in `sqlqueue.testing.plugin` by itself.
 """
 
 from __future__ import annotations
@@ -40,7 +40,8 @@ def __getattr__(name: str) -> Any:
     # Every start of pytest loads the plugin, and with it this package. SQLAlchemy is loaded only when a test needs it.
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    modules = (import_module(f".{module}", __name__) for module in ("_clock", "_deaths", "_drain", "_fake", "_inline", "_records"))
+    module_names = ("_clock", "_deaths", "_drain", "_fake", "_inline", "_records")
+    modules = (import_module(f".{module}", __name__) for module in module_names)
     return next(getattr(module, name) for module in modules if name in module.__all__)
 
 

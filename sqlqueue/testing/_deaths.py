@@ -32,7 +32,8 @@ class Death:
         self._name = name
 
     def applies_to(self, queue: Queue, at: Stage, name: str) -> bool:
-        return not self.died and self._queue in (queue, parts_of(queue).root) and self.at == at and self._name in (None, name)
+        is_our_queue = self._queue in (queue, parts_of(queue).root)
+        return not self.died and is_our_queue and self.at == at and self._name in (None, name)
 
 
 class WorkerDied(BaseException):
@@ -42,16 +43,18 @@ class WorkerDied(BaseException):
 
 
 @contextmanager
-def worker_dies(queue: Queue, *, at: Stage = "before_settle", job: Job[..., object] | str | None = None) -> Iterator[Death]:
+def worker_dies(
+    queue: Queue, *, at: Stage = "before_settle", job: Job[..., object] | str | None = None
+) -> Iterator[Death]:
     """
     Let the next delivery of `queue.drain` end as if its worker had been killed. The drain ends there.
 
-    The job stays in the table under its lease, as a killed worker leaves it. Move the clock past the lease, and the job runs again
-    with its next attempt. So a test can show that its handler may run twice.
+    The job stays in the table under its lease, as a killed worker leaves it. Move the clock past the lease, and the job
+    runs again with its next attempt. So a test can show that its handler may run twice.
 
     Args:
-        at: "before_settle": the handler has run, and its outcome is not written yet. The transaction of a transactional handler is
-            rolled back. "before_run": the job is claimed, and its handler is not called.
+        at: "before_settle": the handler has run, and its outcome is not written yet. The transaction of a transactional
+            handler is rolled back. "before_run": the job is claimed, and its handler is not called.
         job: the job whose worker dies. Without it, the worker dies at the first job.
 
     Raises:

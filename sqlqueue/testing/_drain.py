@@ -44,7 +44,9 @@ class Drained(Recorded[JobRun]):
 
     def assert_all_done(self) -> None:
         """
-        Check that at least one job ran and that all of them are done. The first error of a handler is the cause of the AssertionError.
+        Check that at least one job ran and that all of them are done.
+
+        The first error of a handler is the cause of the AssertionError.
         """
         __tracebackhide__ = True
         others = [run for run in self._records if run.status != Status.DONE]
@@ -72,20 +74,27 @@ def drain(
         check_integer(limit, "limit")
     parts_of(queue).registry.load()
     shards = shards_on(queue, on, "drain")
-    runs = list[JobRun]()
+    runs: list[JobRun] = []
     idle = 0
     for shard in cycle(shards):  # until all are idle, as a job may push on another shard
         left = None if limit is None else limit - sum(run.reason is None for run in runs)
-        with database_on(shard, on, "drain") as database, closing(SteppedWorker(shard, database, queues, lease)) as worker:
+        with (
+            database_on(shard, on, "drain") as database,
+            closing(SteppedWorker(shard, database, queues, lease)) as worker,
+        ):
             worker.host.stops_at_checkpoints = stopping
             worker.services.scheduler.run_stored_once()
-            runs += (more := worker.drain(left))
+            more = worker.drain(left)
+            runs += more
             worker.services.chores.write_history()
         idle = 1 if more else idle + 1
         if idle == len(shards) or (more and more[-1].status == DIED) or sum(run.reason is None for run in more) == left:
             break
         if len(runs) > MAX_DELIVERIES + (limit or 0):
-            raise RuntimeError(f"after {MAX_DELIVERIES:,} deliveries a job is still due: do they push each other from shard to shard?")
+            raise RuntimeError(
+                f"after {MAX_DELIVERIES:,} deliveries a job is still due: "
+                "check for jobs that push each other from shard to shard"
+            )
     return Drained(runs)
 
 

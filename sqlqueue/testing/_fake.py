@@ -27,7 +27,18 @@ __all__ = ["IDS", "Pushes", "RecordedSchedule", "fake", "follow_unwritten"]
 
 IDS = itertools.count(1)
 MAX_LISTED = 20
-SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers", "fair_by", "shard")
+SHOWN = (
+    "queue",
+    "priority",
+    "delay",
+    "available_at",
+    "max_attempts",
+    "unique",
+    "deadline",
+    "headers",
+    "fair_by",
+    "shard",
+)
 
 Predicate = Callable[[Any], object]
 AnyJob = Job[..., Any] | Chain | Batch | str
@@ -69,7 +80,7 @@ class Pushes(Recorded[PushedJob]):
         """The values that `queue.signal` has accepted, by their keys."""
         self._guard = threading.Lock()
         self._keys: dict[tuple[str | None, str], int] = {}
-        """By shard and key."""
+        """The ids of unique jobs, by shard and key."""
         self._once_keys: list[tuple[str | None, str]] = []
         self._uncommitted: set[int] = set()
         self._workflows: list[tuple[Workflow, list[PushedJob]]] = []
@@ -93,7 +104,8 @@ class Pushes(Recorded[PushedJob]):
             holder = None if key is None else self._keys.get(key)
             if holder is not None:
                 if job.options.on_conflict == "replace":
-                    self._records = [self._record(holder, job) if record.id == holder else record for record in self._records]
+                    replacement = self._record(holder, job)
+                    self._records = [replacement if record.id == holder else record for record in self._records]
                 return Pushed(holder, created=False)
             id = next(IDS)
             self._records.append(self._record(id, job))
@@ -105,7 +117,7 @@ class Pushes(Recorded[PushedJob]):
 
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed:
         """
-        Record a chain or a batch. Of its jobs those count as pushed that can start at once. The queue calls this.
+        Record a chain or a batch. Only the jobs that can start at once count as pushed. The queue calls this.
         """
         first = len(self._records)
         pushed = [self.push(session, job) for job in starting(workflow)]
@@ -119,14 +131,17 @@ class Pushes(Recorded[PushedJob]):
         with self._guard:
             ids = {wanted} if isinstance(wanted, int) else {id for (_, key), id in self._keys.items() if key == wanted}
             # The shard of a mock is not known, and may be any.
-            id = next((job.id for job in self._records if job.id in ids and (shard is None or job.shard in (None, shard))), None)
+            on_shard = (job for job in self._records if shard is None or job.shard in (None, shard))
+            id = next((job.id for job in on_shard if job.id in ids), None)
             found = [record for record in self._records if record.id == id]
             self._records = [record for record in self._records if record.id != id]
             self._keys = {key: holder for key, holder in self._keys.items() if holder != id}
             self.deleted += found
         return bool(found)
 
-    def signal(self, session: object, key: str, value: Any, shard: str | None = None, /) -> Literal["accepted", "duplicate"]:
+    def signal(
+        self, session: object, key: str, value: Any, shard: str | None = None, /
+    ) -> Literal["accepted", "duplicate"]:
         """
         Record `queue.signal`. The queue calls this.
         """
@@ -174,12 +189,16 @@ class Pushes(Recorded[PushedJob]):
 
     def of(self, job: AnyJob, predicate: Predicate | None = None, /) -> list[PushedJob]:
         """
-        Return the pushes of a job, or of a job's name, for which the predicate is true. Of a chain or a batch, the jobs that start at once.
+        Return the pushes of a job, or of a job's name, for which the predicate is true.
+
+        For a chain or a batch, return the jobs that start at once.
         """
         if isinstance(job, Chain | Batch):
-            return [record for workflow, records in self._workflows if workflow == _without_options(job) for record in records]
+            wanted = _without_options(job)
+            return [record for workflow, records in self._workflows if workflow == wanted for record in records]
         name = _name_of(job)
-        return [record for record in self._records[:] if record.name == name and (predicate is None or predicate(record.arguments))]
+        named = [record for record in self._records[:] if record.name == name]
+        return [record for record in named if predicate is None or predicate(record.arguments)]
 
     def clear(self) -> None:
         """
@@ -195,11 +214,14 @@ class Pushes(Recorded[PushedJob]):
             self._keys.clear()
             self._once_keys.clear()
 
-    def assert_pushed(self, job: AnyJob, predicate: Predicate | None = None, /, *, times: int | None = None) -> list[PushedJob]:
+    def assert_pushed(
+        self, job: AnyJob, predicate: Predicate | None = None, /, *, times: int | None = None
+    ) -> list[PushedJob]:
         """
         Check that the job was pushed: exactly so many times, or at least once. Returns the pushes that were found.
 
-        Give a chain or a batch to check that one with the same jobs and arguments was pushed: `assert_pushed(chain(build.bind(1), …))`.
+        Give a chain or a batch to check that one with the same jobs and arguments was pushed:
+        `assert_pushed(chain(build.bind(1), …))`.
 
         It fails for a push whose session was closed without a commit. A session that is still open may commit later.
         """
@@ -282,7 +304,8 @@ def _name_of(job: AnyJob) -> str:
     if isinstance(job, str):
         return job
     if isinstance(job, Chain | Batch):
-        return f"a {type(job).__name__.lower()} of {', '.join(dict.fromkeys(member.name for member in jobs_in(job))) or 'nothing'}"
+        names = ", ".join(dict.fromkeys(member.name for member in jobs_in(job)))
+        return f"a {type(job).__name__.lower()} of {names or 'nothing'}"
     raise TypeError(f"expected a job or its name, got {type(job).__name__}")
 
 

@@ -44,12 +44,15 @@ class KitHost(WorkerHost):
         self._queue = queue
         self._has_died = False
         self._lifespan = Lifespan(parts.registry.lifespan)
-        """On the test's event loop."""
+        """The lifespan of jobs that run on the test's event loop."""
         self._serving = ExitStack()
-        self._serving.enter_context(entering(library.serving(Process("test", settings.name)) for library in parts.registry.libraries))
+        process = Process("test", settings.name)
+        self._serving.enter_context(entering(library.serving(process) for library in parts.registry.libraries))
 
     def call(self, run: HandlerRun) -> Outcome:
         """
+        Run a handler, and return its outcome.
+
         Raises:
             WorkerDied: before the commit of a transactional handler.
         """
@@ -86,8 +89,9 @@ class KitHost(WorkerHost):
 
     def _wait_for(self, work: Callable[..., Coroutine[Any, Any, None]]) -> Outcome:
         """
-        Run an async job on the test's event loop, or on one in another thread. Its blocking calls are made in this thread either way: the
-        connection may be the test's.
+        Run an async job on the test's event loop, or on one in another thread.
+
+        Its blocking calls are made in this thread either way: the connection may be the test's.
         """
         outcomes: list[Outcome] = []
         if can_await():
@@ -99,9 +103,11 @@ class KitHost(WorkerHost):
             calls.serve()
         return outcomes[0] if outcomes else RETURNED
 
-    def _run_in_session(self, database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
+    def _run_in_session(
+        self, database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete
+    ) -> object:
         """
-        The commit of a transactional handler settles its job, so a worker that dies before that dies in here.
+        Run a transactional handler. Its commit settles the job, so a death "before_settle" has to happen here.
         """
 
         def work_or_die(session: HandlerSession) -> object:
@@ -111,15 +117,18 @@ class KitHost(WorkerHost):
                 raise WorkerDied
             return result
 
-        return run_in_session(database, run, kind, work_or_die, complete if self.store else lambda _: None, open_session=self._open_session)
+        completion = complete if self.store else lambda _: None
+        return run_in_session(database, run, kind, work_or_die, completion, open_session=self._open_session)
 
     def _open_session(self, database: QueueDatabase, kind: SessionType) -> HandlerSession:
-        return open_within_share(database, kind) if self.test_connection is None else open_joined(self.test_connection, database, kind)
+        if self.test_connection is None:
+            return open_within_share(database, kind)
+        return open_joined(self.test_connection, database, kind)
 
 
 async def _in_task(work: Coroutine[Any, Any, None]) -> None:
     """
-    So that a job's context variables and cancellations do not reach the test.
+    Run a job in its own task, so that its context variables and cancellations do not reach the test.
     """
     async with asyncio.TaskGroup() as group:
         group.create_task(work)

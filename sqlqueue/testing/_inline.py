@@ -71,7 +71,8 @@ class _InlineWorker(SteppedWorker):
     Runs each job once, whatever its limits are, also in a paused queue.
 
     Args:
-        skip: the ids of jobs to leave alone. Those that stay in the table after their run are added, unless they are suspended.
+        skip: the ids of jobs to leave alone. Those that stay in the table after their run are added, unless they are
+            suspended.
         session: the one that has just committed. Handlers may get it from a scoped_session.
     """
 
@@ -85,12 +86,14 @@ class _InlineWorker(SteppedWorker):
         return replace(self.services.intake.request(1, max_jobs=max_jobs, skip=self._skip), find_limits=None)
 
     def _settle(self, jobs: Sequence[HeldJob]) -> None:
-        # A transaction that the handler has left open would lock the settlement out on SQLite, or undo it with its savepoint.
+        # A transaction that the handler has left open would lock the settlement out on SQLite, or undo it with its
+        # savepoint.
         if self._session is not None and self._session.in_transaction():
             self._session.rollback()
         super()._settle(jobs)
-        staying = (job for job in jobs if job.outcome and job.outcome.status not in (*LEAVING, Status.RETURNED) and not job.outcome.wait)
-        self._skip.update(job.delivery.id for job in staying)
+        for job in jobs:
+            if job.outcome and job.outcome.status not in (*LEAVING, Status.RETURNED) and not job.outcome.wait:
+                self._skip.add(job.delivery.id)
 
 
 class _Inline:
@@ -114,11 +117,11 @@ class _Inline:
         self._left_alone: set[int] = set()
         """Jobs in the table that were there before the block, or have had their one run."""
         self._once_keys: dict[str, float] = {}
-        """When each expires, by the monotonic clock."""
+        """When each key expires, by the monotonic clock."""
         self._steps: deque[Callable[[], object]] = deque()
         self._running = threading.Lock()
         self._session: Session | None = None
-        """Whose commit is running the jobs."""
+        """The session whose commit is running the jobs."""
         # The same object for each push, so that one drain serves them all.
         self._drain_on = cache(lambda outer: partial(self._drain, outer))
 
@@ -147,16 +150,18 @@ class _Inline:
         The connection, if a session is or was bound to it. Its transaction may outlast the session's.
         """
         own = self._commits.session_of(session, connection)
-        with suppress(NotTransactional, sa.exc.UnboundExecutionError):  # a session with several binds has lent one connection
-            if own is not None and (own.bind is connection or jobs_bind(own, self._tables, self._database.shard) is connection):
-                self._outer_connections.add(connection)
+        if own is not None:
+            with suppress(NotTransactional, sa.exc.UnboundExecutionError):  # the session has several binds
+                if own.bind is connection or jobs_bind(own, self._tables, self._database.shard) is connection:
+                    self._outer_connections.add(connection)
         return connection if connection in self._outer_connections else None
 
     def _uses_tables(self, session: object, connection: sa.Connection) -> bool:
         """
         Whether jobs are written on this connection: it has the tables, and a drain would find them.
         """
-        if self._outer_connection(session, connection) is None and not is_same_database(self._database.source, connection.engine):
+        outer = self._outer_connection(session, connection)
+        if outer is None and not is_same_database(self._database.source, connection.engine):
             return False
         if connection.engine not in self._has_tables:
             jobs = self._tables.jobs
@@ -193,7 +198,7 @@ class _Inline:
                 step()
             if not self._steps:
                 return
-        raise RuntimeError(f"{MAX_GENERATIONS:,} jobs in a row have each pushed the next: there seems to be no last one")
+        raise RuntimeError(f"{MAX_GENERATIONS:,} jobs in a row have each pushed the next: check for an endless loop")
 
     def _drain(self, outer: sa.Connection | None) -> None:
         on: Target = outer
@@ -213,8 +218,8 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     """
     See `Queue.inline`.
     """
-    records = list[JobRun]()
-    errors = list[BaseException]()
+    records: list[JobRun] = []
+    errors: list[BaseException] = []
     runs = InlineRuns(records, errors)
     try:
         with ExitStack() as stack:
@@ -230,7 +235,7 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     match runs.errors if raise_errors else []:
         case [Exception() as only_error]:
             raise only_error
-        case [only_error]:  # as it is, it would end the test run
+        case [only_error]:  # a bare BaseException would end the test run
             raise RuntimeError(f"a job has raised {type(only_error).__name__} inside of queue.inline()") from only_error
         case [_, *_] as all_errors:
             raise BaseExceptionGroup(f"{len(all_errors)} jobs have failed inside of queue.inline()", all_errors)

@@ -26,11 +26,13 @@ def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType
     Open a handler's session on the test's connection, where each of its transactions is a savepoint.
 
     Raises:
-        NotTransactional: session_factory makes sessions that cannot be put there.
+        NotTransactional: the sessions of session_factory cannot be bound to that connection.
     """
     with ExitStack() as scope:
-        opened = (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory, scope)
-        scope.callback((session := opened.sync).close)
+        open_session = _open_async if is_async_type(kind) else _open
+        opened = open_session(outer, kind, database.session_factory, scope)
+        session = opened.sync
+        scope.callback(session.close)
         assert isinstance(session, Session)
         if database.shard is not None:
             scope.enter_context(pinned(session, database.shard, None))
@@ -39,17 +41,20 @@ def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType
         sa.event.listen(session, "after_begin", _note_savepoint)
         if not session.in_transaction():
             session.begin()  # not every session begins by itself
-        if session.connection(bind_arguments={"shard_id": database.shard} if is_sharded(session) else None) is not outer:
+        bind_arguments = {"shard_id": database.shard} if is_sharded(session) else None
+        if session.connection(bind_arguments=bind_arguments) is not outer:
             raise NotTransactional(
                 "the session of a transactional handler is not on the connection that its queue is drained on: "
-                "session_factory has to be a sessionmaker, a scoped_session or a class of sessions, or lead there"
+                "session_factory must be a sessionmaker, a scoped_session or a Session class, "
+                "or return sessions that are bound to that connection"
             )
         opened.after_close = scope.pop_all().close
     return opened
 
 
 def _note_savepoint(session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
-    if transaction.parent is None and (savepoint := connection.get_nested_transaction()) is not None:
+    savepoint = connection.get_nested_transaction()
+    if transaction.parent is None and savepoint is not None:
         TEST_SAVEPOINTS.add(savepoint)
 
 
@@ -66,7 +71,9 @@ def _open_async(outer: sa.Connection, kind: SessionType, factory: Any, scope: Ex
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, async_scoped_session
 
     if not outer.dialect.is_async:
-        raise NotTransactional("an async handler cannot join a synchronous transaction: await queue.drain_async(…) with an AsyncSession")
+        raise NotTransactional(
+            "an async handler cannot join a synchronous transaction: await queue.drain_async(…) with an AsyncSession"
+        )
     connection = AsyncConnection(AsyncEngine(outer.engine), outer)
     if issubclass(kind, AsyncConnection):
         return HandlerSession(connection, _session_on(outer, Session, None))
@@ -82,7 +89,7 @@ def _session_on(bind: Any, kind: SessionType, factory: Any) -> Any:
     """
     options = {"bind": bind, "join_transaction_mode": "create_savepoint"}
     factory = getattr(factory, "session_factory", factory) or kind  # a scoped session has one inside
-    made = getattr(factory, "class_", factory)  # of a sessionmaker
+    made = getattr(factory, "class_", factory)  # a sessionmaker names its session class
     if isinstance(made, type):
         return (factory if is_async_type(made) == is_async_type(kind) else kind)(**options)
     session = factory()
@@ -92,7 +99,7 @@ def _session_on(bind: Any, kind: SessionType, factory: Any) -> Any:
 @contextmanager
 def _replaced(registry: Any, session: object) -> Iterator[None]:
     """
-    Make this the session of a scoped_session in this thread for a while. The other one may be the test's own.
+    Replace this thread's session in a scoped_session inside the block. The previous one may be the test's own.
     """
     own = registry() if registry.has() else None
     registry.set(session)

@@ -27,13 +27,15 @@ class Arguments:
     """
     The arguments of a job as its handler gets them, defaults included.
 
-    Read `a.invoice_id` or `a["invoice_id"]`, or compare them with a dict. The options of the push are attributes too: `a.queue`,
-    `a.delay`. A parameter with the same name hides the option.
+    Read `a.invoice_id` or `a["invoice_id"]`, or compare them with a dict. The options of the push are attributes too:
+    `a.queue`, `a.delay`. A parameter with the same name hides the option.
     """
 
     __slots__ = ("_hidden", "_options", "_values")
 
-    def __init__(self, values: Mapping[str, Any], hidden: Iterable[str] = (), options: Mapping[str, Any] | None = None) -> None:
+    def __init__(
+        self, values: Mapping[str, Any], hidden: Iterable[str] = (), options: Mapping[str, Any] | None = None
+    ) -> None:
         self._values = dict(values)
         self._hidden = frozenset(hidden)
         self._options = options or {}
@@ -66,10 +68,13 @@ class Arguments:
     __hash__: ClassVar[None]  # type: ignore[assignment]  # the values may be lists
 
     def __repr__(self) -> str:
-        return ", ".join(f"{name}={'[redacted]' if name in self._hidden else reprlib.repr(value)}" for name, value in self)
+        shown = {name: "[redacted]" if name in self._hidden else reprlib.repr(value) for name, value in self}
+        return ", ".join(f"{name}={text}" for name, text in shown.items())
 
 
-def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], options: Mapping[str, Any] | None = None) -> Arguments:
+def arguments_of(
+    registry: Registry, name: str, payload: Mapping[str, Any], options: Mapping[str, Any] | None = None
+) -> Arguments:
     """
     Restore the arguments in a payload. If the job is not registered, they stay JSON values and none of them is printed.
     """
@@ -83,11 +88,12 @@ def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], opti
 
 def result_of(registry: Registry, job: HeldJob, status: str) -> Any:
     """
-    The return value of a run, after its way through JSON.
+    The return value of a run, after a round trip through JSON.
     """
     if status != Status.DONE or job.report.result is None:
         return None
-    return registry.find(job.delivery.name).signature.result_serializer().decode(read_value(job.report.result, "result"))
+    serializer = registry.find(job.delivery.name).signature.result_serializer()
+    return serializer.decode(read_value(job.report.result, "result"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,10 +118,14 @@ class PushedJob:
     headers: Mapping[str, str] = field(repr=False)
     fair_by: str | None = None
     shard: str | None = field(default=None, repr=False)
-    """None also if neither the options nor the session tell it."""
+    """None if the queue has no shards, or if neither the options nor the session identify one."""
 
     def __str__(self) -> str:
-        due = f", available_at={self.available_at.isoformat()}" if self.available_at else f", delay={self.delay:g}" if self.delay else ""
+        due = ""
+        if self.available_at:
+            due = f", available_at={self.available_at.isoformat()}"
+        elif self.delay:
+            due = f", delay={self.delay:g}"
         priority = f", priority={self.priority}" if self.priority else ""
         return f"{self.name}({self.arguments!r}) on queue {self.queue}{priority}{due}"
 
@@ -132,7 +142,9 @@ class JobRun:
     attempt: int
     arguments: Arguments
     status: str
-    """`done`, `retrying`, `failed`, `released`, `discarded`, `lost` if its lease ended first, or `died` with its worker."""
+    """
+    `done`, `retrying`, `failed`, `released`, `discarded`, `lost` if its lease ended first, or `died` with its worker.
+    """
     note: str = ""
     error: BaseException | None = field(default=None, repr=False)
     """What the handler raised, if the run failed."""
@@ -143,7 +155,8 @@ class JobRun:
     shard: str | None = field(default=None, repr=False)
 
     def __str__(self) -> str:
-        return f"{self.name}({self.arguments!r}), attempt {self.attempt}: {self.status}{f' ({self.note})' if self.note else ''}"
+        note = f" ({self.note})" if self.note else ""
+        return f"{self.name}({self.arguments!r}), attempt {self.attempt}: {self.status}{note}"
 
 
 class Recorded(Sequence[T]):

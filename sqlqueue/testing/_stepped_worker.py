@@ -40,17 +40,22 @@ MAX_DELIVERIES = 10_000
 
 class SteppedWorker:
     """
-    Claims, runs and settles one job or chunk at a time. It takes the place of the claimer's policy only, which depends on timing.
+    Claims, runs and settles one job or chunk at a time.
+
+    It takes the place of the claimer's policy only, which depends on timing.
     """
 
-    def __init__(self, queue: Queue, database: TargetDatabase, queues: Queues = None, lease: float | timedelta | None = None) -> None:
+    def __init__(
+        self, queue: Queue, database: TargetDatabase, queues: Queues = None, lease: float | timedelta | None = None
+    ) -> None:
         parts = parts_of(queue)
         parts = replace(parts, database=database, schedules=DeclaredSchedules(parts.pusher, UTC))
         self._queue = queue
         self._registry = parts.registry
         # With max_jobs a settlement leases no successors, which could overtake other jobs.
         settings = settings_of(Worker(queue, queues, lease=lease, concurrency=1, async_concurrency=1, max_jobs=1))
-        self.services = Services(settings, parts, Environment(), make_host=partial(KitHost, queue), restart=lambda: None)
+        make_host = partial(KitHost, queue)
+        self.services = Services(settings, parts, Environment(), make_host=make_host, restart=lambda: None)
         self.services.consumer.finder.held_queues = set  # or a relay's pause of a few milliseconds would end the drain
         self.host = cast(KitHost, self.services.host)
         self.host.test_connection = database.joined
@@ -59,7 +64,7 @@ class SteppedWorker:
         self.host.close()
 
     def drain(self, limit: int | None = None) -> list[JobRun]:
-        runs = list[JobRun]()
+        runs: list[JobRun] = []
         started = 0
         for claim in itertools.count(1):
             deliveries, failed = self._claim(sys.maxsize if limit is None else limit - started)
@@ -68,7 +73,10 @@ class SteppedWorker:
             if not (deliveries or failed) or started == limit or runs[-1].status == DIED:
                 break
             if claim > MAX_DELIVERIES + (limit or 0):
-                raise RuntimeError(f"after {MAX_DELIVERIES:,} deliveries there is still a job due: do they push or release themselves?")
+                raise RuntimeError(
+                    f"after {MAX_DELIVERIES:,} deliveries there is still a job due: "
+                    "check for jobs that push or release themselves"
+                )
         return [replace(run, shard=self.host.shard) for run in runs]
 
     def _claim(self, max_jobs: int) -> tuple[list[Delivery], list[JobRun]]:
@@ -76,17 +84,21 @@ class SteppedWorker:
         Claim the first due job or chunk. Returns it, and the jobs that must not run and have failed instead.
         """
         consumer = self.services.consumer
-        failed = list[JobRun]()
+        failed: list[JobRun] = []
 
         def note(rejected: Sequence[tuple[str, ClaimedRow, Failure]]) -> None:
             self.services.in_flight.count_failed(rejected)
             for queue, row, why in rejected:
-                failed.append(JobRun(row.id, row.name, queue, row.attempts, Arguments({}), Status.FAILED, why.message, None, why.reason))
+                run = JobRun(
+                    row.id, row.name, queue, row.attempts, Arguments({}), Status.FAILED, why.message, reason=why.reason
+                )
+                failed.append(run)
 
         request = replace(self._request(max_jobs), count_failed=note)
         while True:
             consumer.finder.invalidate()  # the last job may have pushed a more urgent one
-            if (deliveries := consumer.source.claim(request)) or failed or not consumer.repairs.repair():
+            deliveries = consumer.source.claim(request)
+            if deliveries or failed or not consumer.repairs.repair():
                 return deliveries, failed
 
     def _request(self, max_jobs: int) -> ClaimRequest:
@@ -117,7 +129,8 @@ class SteppedWorker:
         settler = self.services.settler
         settler.close()
         while not settler.is_closed:
-            if settler.step(now := time.monotonic()) > now:
+            now = time.monotonic()
+            if settler.step(now) > now:
                 id = min(job.delivery.id for job in self.services.in_flight.all())
                 raise LockTimeout(f"job {id} cannot be settled: another transaction holds its row or its unique key")
 
@@ -128,9 +141,23 @@ class SteppedWorker:
         if death is not None or outcome is None:
             status = DIED
             note = death or ""
+        elif job.is_unwritten:
+            status = Status.LOST
+            note = f"its lease had ended: {outcome.status}"
         else:
-            status, note = (Status.LOST, f"its lease had ended: {outcome.status}") if job.is_unwritten else (outcome.status, outcome.note)
+            status = outcome.status
+            note = outcome.note
         error = error if outcome is not None and outcome.status in (Status.FAILED, Status.RETRYING) else None
         arguments = arguments_of(self._registry, delivery.name, delivery.payload)
         result = result_of(self._registry, job, status)
-        return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)
+        return JobRun(
+            delivery.id,
+            delivery.name,
+            delivery.queue,
+            delivery.attempt,
+            arguments,
+            str(status),
+            note,
+            error,
+            result=result,
+        )

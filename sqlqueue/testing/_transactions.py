@@ -32,7 +32,8 @@ Target: TypeAlias = "Engine | AnySession | None"
 
 class TargetDatabase(QueueDatabase):
     """
-    A queue's database whose transactions run on its own connections, on an engine, or in savepoints of the test's transaction.
+    A queue's database whose transactions run on its own connections, on an engine, or in savepoints of the test's
+    transaction.
     """
 
     def __init__(self, database: QueueDatabase, on: Engine | sa.Connection | None) -> None:
@@ -69,18 +70,22 @@ class TargetDatabase(QueueDatabase):
         if connection.get_transaction() is not self._transaction:
             raise RuntimeError(
                 "a handler has ended the transaction of the test: its sessions on this connection need "
-                'join_transaction_mode="create_savepoint", and it must not commit or roll back a Connection that it gets'
+                'join_transaction_mode="create_savepoint", '
+                "and it must not commit or roll back a Connection that it gets"
             )
         return connection
 
 
 def _off_the_loop(call: Callable[[], T]) -> T:
-    return await_only(asyncio.to_thread(call)) if can_await() else call()  # another task may hold a lock that this waits for
+    # Another task may hold a lock that this waits for.
+    return await_only(asyncio.to_thread(call)) if can_await() else call()
 
 
 def shards_on(queue: Queue, on: Target, method: str) -> list[Queue]:
     """
-    The shards that an engine, session or connection reaches: all for None or a ShardedSession. The queue itself if it has none.
+    The shards that an engine, session or connection reaches: all for None or a ShardedSession.
+
+    The queue itself if it has none.
     """
     parts = parts_of(queue)
     if not parts.shards or on is None or is_sharded(sync_session(on)):
@@ -101,7 +106,8 @@ def database_on(queue: Queue, on: Target, method: str) -> Iterator[TargetDatabas
     database = parts_of(queue).database
     if on is None:
         engine = database.in_memory_engine
-        yield TargetDatabase(database, engine if engine is not None and (can_await() or not engine.dialect.is_async) else None)
+        is_usable = engine is not None and (can_await() or not engine.dialect.is_async)
+        yield TargetDatabase(database, engine if is_usable else None)
     elif isinstance(on, Engine):
         yield TargetDatabase(database, on)
     else:

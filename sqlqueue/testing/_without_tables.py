@@ -64,10 +64,15 @@ class WithoutTables:
         return Pushed(id, created=True)
 
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed:
-        raise NotConfigured("chains and batches need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
+        raise NotConfigured(
+            "chains and batches need the queue's database and tables, also in inline(): "
+            "queue.metadata.create_all(engine)"
+        )
 
     def signal(self, session: object, key: str, value: object, shard: str | None, /) -> NoReturn:
-        raise NotConfigured("signals need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
+        raise NotConfigured(
+            "signals need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)"
+        )
 
     def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool:
         connection = parts_of(self._queue).pusher.connection(session, "delete")
@@ -76,7 +81,8 @@ class WithoutTables:
             return False
         self._commits.add(session, connection, rolled_back=partial(self._waiting.update, {id: job}))
         if job.key is not None and self._holders.get(job.key) == id:
-            self._commits.add(session, connection, rolled_back=partial(self._holders.update, {job.key: self._holders.pop(job.key)}))
+            del self._holders[job.key]
+            self._commits.add(session, connection, rolled_back=partial(self._holders.update, {job.key: id}))
         return True
 
     def _free(self, key: str | None, id: int) -> None:
@@ -90,12 +96,17 @@ class WithoutTables:
         if job.options.unique_until == "started":
             self._free(key, id)
         with closing(_RowlessWorker(self._queue)) as worker:
-            [run] = worker.work([delivery := _delivery(id, job)])
+            delivery = _delivery(id, job)
+            [run] = worker.work([delivery])
         self._record(replace(run, shard=worker.host.shard))
         self._free(key, id)
-        if run.status == Status.FAILED and (target := parts_of(self._queue).registry.handler_options(job.name).on_failure) is not None:
-            self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)
-            self._run(following)
+        if run.status != Status.FAILED:
+            return
+        on_failure = parts_of(self._queue).registry.handler_options(job.name).on_failure
+        if on_failure is not None:
+            next_id = next(IDS)
+            self._waiting[next_id] = on_failure.bind_failure(id, job.payload, delivery.headers)
+            self._run(next_id)
 
 
 class _RowlessWorker(SteppedWorker):
@@ -109,12 +120,16 @@ class _RowlessWorker(SteppedWorker):
         self.host.ignores_limits = True
 
     def _settle(self, jobs: Sequence[HeldJob]) -> None:
-        self.services.reporter.finish([job for job in jobs if job.lease in self.services.in_flight], Results(settled={jobs[0].delivery.id}))
+        in_flight = [job for job in jobs if job.lease in self.services.in_flight]
+        self.services.reporter.finish(in_flight, Results(settled={jobs[0].delivery.id}))
 
 
 def _delivery(id: int, job: BoundJob) -> Delivery:
     options = job.options
     now = datetime.now(UTC)
+    deadline = options.deadline
+    if isinstance(deadline, int | float):
+        deadline = now + timedelta(seconds=deadline)
     delivery = Delivery(
         id=id,
         name=job.name,
@@ -128,7 +143,7 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
         lease_seconds=math.inf,
         created=now,
         headers=dict(options.stored_headers or {}),
-        deadline=now + timedelta(seconds=options.deadline) if isinstance(options.deadline, int | float) else options.deadline,
+        deadline=deadline,
     )
     take_own_headers(delivery)
     return delivery

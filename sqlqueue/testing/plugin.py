@@ -37,7 +37,11 @@ def pushed(sqlqueue_queue: Queue) -> Iterator[Pushes]:
 
 @pytest.fixture
 def ran_inline(sqlqueue_queue: Queue) -> Iterator[InlineRuns]:
-    """Runs jobs right after the commit of their push, and lists how they ended. The test fails at its end if a handler has raised."""
+    """
+    Runs jobs right after the commit of their push, and lists how they ended.
+
+    The test fails at its end if a handler has raised.
+    """
     with sqlqueue_queue.inline() as runs:
         yield runs
 

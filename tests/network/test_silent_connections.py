@@ -357,7 +357,7 @@ def test_a_request_that_is_never_confirmed_ends_although_the_server_cannot_be_as
     register(far, "url", work)
     run_to_the_end(far, queue)
     assert attempts == [1, 2]
-    assert "its packets are not confirmed" in caplog.text
+    assert "its packets are not acknowledged" in caplog.text
 
 
 def test_a_worker_that_stops_ends_the_sessions_that_its_jobs_have_lost(queue, network, observer, account):

@@ -280,7 +280,7 @@ def test_a_factory_without_options_has_to_lead_there_itself(
         [ran] = queue.drain(connection)
         assert ran.status == "failed"
         assert isinstance(ran.error, NotTransactional)
-        assert "not on the connection that its queue is drained on: session_factory has to be a sessionmaker" in str(ran.error)
+        assert "not on the connection that its queue is drained on: session_factory must be a sessionmaker" in str(ran.error)
         assert orders_in(connection) == [1]
     assert order_ids(observer) == []
 

@@ -19,14 +19,16 @@ DEFAULT_PORTS = (5432, 3306)
 
 class Likeness(IntEnum):
     """
-    How much two engines have in common. At one address, the user and the options of a URL may still select different schemas.
+    How much two engines have in common.
+
+    At one address, the user and the options of a URL may still select different schemas.
     """
 
     NOTHING = 0
     ADDRESS = 1
     LOGIN = 2
     CHECKED = 3
-    """A row of the one was seen through the other. Equal URLs prove nothing, as their connect_args may differ."""
+    """A row written through one engine was read through the other. Equal URLs may still differ in connect_args."""
     POOL = 4
 
 
@@ -35,8 +37,9 @@ def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
         return Likeness.NOTHING
     if isinstance(source, sa.Engine) and source.pool is engine.pool:
         return Likeness.POOL
-    urls = source.url if isinstance(source, sa.Engine) else source, engine.url
-    ours, theirs = ((url.username, url.query.get("options")) for url in urls)
+    source_url = source.url if isinstance(source, sa.Engine) else source
+    ours = (source_url.username, source_url.query.get("options"))
+    theirs = (engine.url.username, engine.url.query.get("options"))
     return Likeness.LOGIN if ours == theirs else Likeness.ADDRESS
 
 
@@ -45,9 +48,10 @@ def is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bo
 
 
 def is_same_address(source: sa.URL | sa.Engine | None, url: sa.URL) -> bool:
-    if source is None or (address := _address(url)) is None:
+    if source is None:
         return False
-    return address == _address(source.url if isinstance(source, sa.Engine) else source)
+    address = _address(url)
+    return address is not None and address == _address(source.url if isinstance(source, sa.Engine) else source)
 
 
 def _address(url: sa.URL) -> object:

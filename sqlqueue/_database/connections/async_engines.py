@@ -49,8 +49,10 @@ class OwnAsyncEngines:
                 if other.is_closed():
                     self._engines.pop(other, None)
             holder = _hold_engine(self.url())
-            found = self._engines[loop] = await anext(holder), holder
-            self._set_up(found[0].sync_engine)
+            engine = await anext(holder)
+            self._engines[loop] = (engine, holder)
+            self._set_up(engine.sync_engine)
+            return engine
         return found[0]
 
     def close(self) -> None:
@@ -61,7 +63,8 @@ class OwnAsyncEngines:
 
 
 async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
-    # A generator, because asyncio finalizes it on its own loop, both at shutdown and when the last reference is dropped.
+    # A generator, because asyncio finalizes it on its own loop, both at shutdown and when the last reference is
+    # dropped.
     from sqlalchemy.ext.asyncio import create_async_engine
 
     if not has_server(url):
@@ -90,7 +93,8 @@ def _connect_in_time(dialect: Dialect, record: Any, args: Any, arguments: dict[s
 
 def _connect_with_asyncpg(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:
     """
-    As `prepare_nothing_behind_a_pooler`. asyncpg only takes that setting when it connects, so behind a pooler it connects again.
+    Connect without named prepared statements behind a pooler. asyncpg only takes that setting when it connects, so it
+    connects again.
     """
     connection = _connect_in_time(dialect, record, args, arguments)
     driver = connection.driver_connection
@@ -102,7 +106,11 @@ def _connect_with_asyncpg(dialect: Dialect, record: Any, args: Any, arguments: d
         driver.terminate()
         raise
     connection.close()
-    unnamed = {"statement_cache_size": 0, "prepared_statement_cache_size": 0, "prepared_statement_name_func": lambda: ""}
+    unnamed = {
+        "statement_cache_size": 0,
+        "prepared_statement_cache_size": 0,
+        "prepared_statement_name_func": lambda: "",
+    }
     return _connect_in_time(dialect, record, args, arguments | unnamed)
 
 

@@ -1,5 +1,7 @@
 """
-Reads current rows beside a caller's transaction whose snapshot is older. Only another connection can do that without locking them.
+Reads current rows beside a caller's transaction whose snapshot is older.
+
+Only another connection can do that without locking them.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ T = TypeVar("T")
 
 def has_old_snapshot(connection: sa.Connection) -> bool:
     """
-    Whether this is InnoDB above READ COMMITTED, where plain reads show older rows than locks and writes meet.
+    Whether this is InnoDB above READ COMMITTED, where plain reads see older rows than locking reads and writes do.
     """
     level = connection.get_execution_options().get("isolation_level") or connection.default_isolation_level
     return database_of(connection.dialect).has_old_snapshots and not str(level).upper().startswith("READ")
@@ -31,8 +33,10 @@ def read_fresh(connection: sa.Connection, read: Callable[[sa.Connection], T]) ->
     Call a function with a second connection. Returns None if that fails.
     """
     schemas = connection.get_execution_options().get("schema_translate_map")
-    with suppress(*DATABASE_ERRORS, connection.dialect.loaded_dbapi.Error), _second_connection(connection.engine) as other:
-        other.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")  # at SERIALIZABLE it could wait for the caller
+    errors = (*DATABASE_ERRORS, connection.dialect.loaded_dbapi.Error)
+    with suppress(*errors), _second_connection(connection.engine) as other:
+        # At SERIALIZABLE it could wait for the caller.
+        other.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
         return read(other.execution_options(schema_translate_map=schemas))
     return None
 
@@ -40,11 +44,12 @@ def read_fresh(connection: sa.Connection, read: Callable[[sa.Connection], T]) ->
 @contextmanager
 def _second_connection(engine: sa.Engine) -> Iterator[sa.Connection]:
     """
-    From a copy of the pool if that is exhausted: its holders could all be waiting here.
+    Open another connection. If the pool is exhausted, use a copy of it: all of its users could be waiting here.
     """
     pool = engine.pool
     capacity = pool_capacity(engine)
     with ExitStack() as cleanup:
         if not isinstance(pool, sa.QueuePool) or (capacity is not None and pool.checkedout() >= capacity):
-            cleanup.callback((pool := pool.recreate()).dispose)
+            pool = pool.recreate()
+            cleanup.callback(pool.dispose)
         yield cleanup.enter_context(sa.Connection(engine, pool.connect()))

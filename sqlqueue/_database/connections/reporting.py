@@ -30,17 +30,21 @@ class OutOfTime(Exception):
 
 def reporting(read: Run, seconds: float | None = None) -> Run:
     """
-    Wrap a function that runs read-only transactions. All of them together may take `seconds` from now on; then they raise OutOfTime.
+    Wrap a function that runs read-only transactions.
+
+    All of them together may take `seconds` from now on; then they raise OutOfTime.
     """
     deadline = math.inf if seconds is None else time.monotonic() + seconds
 
     def limited(connection: sa.Connection, operation: Callable[[sa.Connection], T]) -> T:
-        if (left := deadline - time.monotonic()) <= 0:
+        left = deadline - time.monotonic()
+        if left <= 0:
             raise OutOfTime
         if (wait := own_wait.get()) is not None:
             wait.deadline = REPORT_DEADLINE  # behind a pooler nobody can tell a long count from a lost connection
+        milliseconds = None if seconds is None else math.ceil(left * 1000)
         try:
-            with database_of(connection.dialect).reporting(connection, None if seconds is None else math.ceil(left * 1000)):
+            with database_of(connection.dialect).reporting(connection, milliseconds):
                 return operation(connection)
         except DBAPIError as error:
             # MariaDB reports an interrupted sort under a number of its own.
@@ -49,6 +53,7 @@ def reporting(read: Run, seconds: float | None = None) -> Run:
             raise
 
     def run(operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
-        return read(lambda connection: limited(connection, operation))  # never in autocommit: the limit belongs to a transaction
+        # `autocommit` is ignored, because the limit belongs to a transaction.
+        return read(lambda connection: limited(connection, operation))
 
     return run

@@ -1,8 +1,9 @@
 """
 Ends waits for an answer that will never come.
 
-Keepalive probes do not notice a proxy that confirms packets and forwards nothing, and a plain deadline would end a statement that needs an
-hour. So when a connection has been silent for a while, a new connection asks the server whether it is still working for that session.
+Keepalive probes do not notice a proxy that confirms packets and forwards nothing, and a plain deadline would end a
+statement that needs an hour. So when a connection has been silent for a while, a new connection asks the server whether
+it is still working for that session.
 """
 
 from __future__ import annotations
@@ -27,13 +28,15 @@ from ..dialects.server_sessions import Activity, ServerSession, activity_of, end
 from ..errors import first_line, is_temporary
 from ..sockets import bytes_moved, retransmissions, shut_down
 
-__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "Pooled", "SilenceWatch", "PendingIO", "own_wait"]
+__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "Pooled", "SilenceWatch", "own_wait"]
 
 TICK = 2.5
-"""Seconds. Silence is counted in ticks of the watching thread, so the time for which a process is frozen does not count."""
+"""Seconds. Silence is counted in ticks of the watching thread, so it does not grow while the process is frozen."""
 ASK_AFTER = 6
-DEADLINE, REPORT_DEADLINE = 8, 240
+DEADLINE = 8
 """Ticks after which a wait of the queue's own ends, unless the server has said that it is working."""
+REPORT_DEADLINE = 240
+"""The deadline for statements that may take long, such as reports."""
 IN_TRANSIT = 2  # ticks that the answer of a session may need
 MAX_RETRANSMISSIONS = 7  # about half a minute, as the pauses double from 0.2 s
 MAX_TRIES = 240  # to end a discarded session, one in each tick
@@ -55,7 +58,9 @@ class Pooled(Protocol):
 @dataclass(slots=True, eq=False)
 class PendingIO:
     """
-    A thread or task that waits for the database. As a context manager it covers the connection that the block takes from the queue's pool.
+    A thread or task that waits for the database.
+
+    As a context manager it covers the connection that the block takes from the queue's pool.
     """
 
     watch: SilenceWatch
@@ -106,7 +111,7 @@ class PendingIO:
 
 
 own_wait: contextvars.ContextVar[PendingIO | None] = contextvars.ContextVar("sqlqueue_own_wait", default=None)
-"""That of the queue's own transaction which this code is part of."""
+"""The pending I/O of the queue's own transaction in which this code runs."""
 
 
 class SilenceWatch:
@@ -135,7 +140,7 @@ class SilenceWatch:
 
     def add(self, wait: PendingIO) -> None:
         """
-        The caller has to remove it from `waits` when the answer has come.
+        Start watching. The caller has to remove the wait from `waits` when the answer has come.
         """
         self.waits[wait] = None
         self._is_used = True
@@ -144,14 +149,16 @@ class SilenceWatch:
 
     def discard(self, session: ServerSession) -> None:
         """
-        End the session of a connection that was closed. The server may not have heard of that, and would keep its locks.
+        End the session of a connection that was closed.
+
+        The server may not have heard of that, and would keep its locks.
         """
         self._discarded[session] = MAX_TRIES
         self._start()
 
     def end_discarded(self) -> None:
         """
-        Do that now, before the process may exit.
+        End the discarded sessions now, before the process exits.
         """
         if self._discarded:
             self._inquire(PendingIO(self), ())
@@ -164,7 +171,8 @@ class SilenceWatch:
         self.rest()
 
     def rest(self) -> None:
-        if (running := self._running) is not None and self._stop() and running[0] is not threading.current_thread():
+        running = self._running
+        if running is not None and self._stop() and running[0] is not threading.current_thread():
             running[0].join(self.tick)
 
     def _start(self) -> None:
@@ -175,7 +183,8 @@ class SilenceWatch:
 
     def _stop(self) -> bool:
         with self._guard:
-            running, self._running = self._running, None  # first: a wait that is added from now on starts another thread
+            running = self._running
+            self._running = None  # before the check: a wait that is added from now on starts another thread
             if self.waits or self._discarded:
                 self._running = running
             elif running is not None:
@@ -188,7 +197,8 @@ class SilenceWatch:
             self._is_used = False
             try:
                 self._check_waits()
-            except Exception as error:  # such as a limit on threads. If this thread ended, no wait would have a deadline
+            except Exception as error:
+                # For example, no thread can be started. If this one ended, no wait would have a deadline.
                 self._inquiry = None
                 log.warning("silent connections cannot be checked at present: %s", first_line(error))
             if not was_used:
@@ -198,12 +208,13 @@ class SilenceWatch:
         silent = []
         for wait in list(self.waits):
             wait.count()
+            # Without byte counters a handler's long upload or download would look like silence.
+            can_be_judged = wait.moved is not None or wait.deadline < math.inf
             if wait.ticks >= wait.deadline:
                 self._break(wait, "it has reached its deadline")
-            elif retransmissions(wait.dbapi_connection) >= MAX_RETRANSMISSIONS:  # the system would go on for a quarter of an hour
-                self._break(wait, "its packets are not confirmed")
-            # Without byte counters a handler's long upload or download would look like silence.
-            elif wait.ticks >= ASK_AFTER and wait.session is not None and (wait.moved is not None or wait.deadline < math.inf):
+            elif retransmissions(wait.dbapi_connection) >= MAX_RETRANSMISSIONS:  # the kernel would try for 15 minutes
+                self._break(wait, "its packets are not acknowledged")
+            elif wait.ticks >= ASK_AFTER and wait.session is not None and can_be_judged:
                 silent.append(wait)
         if (silent or self._discarded) and self._inquiry is None:
             self._inquiry = PendingIO(self)

@@ -56,12 +56,15 @@ class Transactions:
 
     def deadline(self, connection: sa.Connection | None = None) -> AbstractContextManager[None]:
         """
-        Give the waits on one of the queue's own connections a deadline: on this one, or on the one that the block takes.
+        Limit the waits on one of the queue's own connections: the given one, or the one that the block checks out.
         """
-        return PendingIO(self.silence, None if connection is None else connection.connection) if self._has_server else nullcontext()
+        if not self._has_server:
+            return nullcontext()
+        return PendingIO(self.silence, None if connection is None else connection.connection)
 
     def free_connections(self) -> None:
-        if isinstance(pool := self.engine.pool, ShrinkingPool):
+        pool = self.engine.pool
+        if isinstance(pool, ShrinkingPool):
             pool.free_connections()
 
     def read(self, operation: Callable[[sa.Connection], T], *, autocommit: bool = False) -> T:
@@ -80,12 +83,14 @@ class Transactions:
         autocommit: bool = False,
     ) -> T:
         """
-        Run a function in a transaction. After a conflict, or if the connection is lost before the COMMIT, nothing has happened, and the
-        function runs again.
+        Run a function in a transaction.
+
+        After a conflict, or if the connection is lost before the COMMIT, nothing has happened, and the function runs
+        again.
 
         Args:
-            maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The function runs again then.
-                Without it the error is raised.
+            maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The
+                function runs again then. Without it the error is raised.
             autocommit: the function changes rows with at most one statement, which may commit by itself.
         """
         for left in reversed(range(tries)):
@@ -103,7 +108,8 @@ class Transactions:
                 return result
             except DBAPIError as error:
                 kind = kind_of(error)
-                again = kind in (ErrorKind.CONFLICT, ErrorKind.DUPLICATE)  # two that look for a free id at once may find the same
+                # A duplicate is retried because two transactions may pick the same free id.
+                again = kind in (ErrorKind.CONFLICT, ErrorKind.DUPLICATE)
                 # A member that leaves its replication group refuses a COMMIT that the group may still apply.
                 if kind is ErrorKind.LOST or is_failover(error):
                     again = reads or not committing or maybe_applied is not None
@@ -121,15 +127,19 @@ class Transactions:
     @contextmanager
     def _in_autocommit(self) -> Iterator[sa.Connection]:
         """
-        Such statements come one for each job, and a checkout costs as much as one of them. So the pool keeps their connection if it can.
+        Yield a connection in autocommit mode.
+
+        Each job may send such a statement, and a checkout costs as much. So the pool keeps the connection if it can.
         """
         engine = self._own.get()
-        if not isinstance(pool := engine.pool, KeepingPool) or pool.is_observed():
+        pool = engine.pool
+        if not isinstance(pool, KeepingPool) or pool.is_observed():
             with engine.connect() as connection:
                 database_of(engine.dialect).use_autocommit(connection)
                 yield connection
             return
-        kept = pool.take_kept(generation := pool.generation)
+        generation = pool.generation
+        kept = pool.take_kept(generation)
         connection = kept or engine.connect()
         try:
             with self.deadline(connection):

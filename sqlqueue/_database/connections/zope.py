@@ -1,5 +1,7 @@
 """
-Sessions that are registered with zope.sqlalchemy, as in Pyramid. A transaction manager commits them, if it knows that they have written.
+Sessions that are registered with zope.sqlalchemy, as in Pyramid.
+
+A transaction manager commits them, if it knows that they have written.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from ...errors import NotTransactional
 __all__ = ["is_loaded", "mark_changed", "refuse_managed", "roll_back"]
 
 _sessions: WeakKeyDictionary[sa.Connection, ref[Session]] = WeakKeyDictionary()
-"""For a push on `session.connection()`."""
+"""The managed Session behind each Connection, for a push on `session.connection()`."""
 
 
 def is_loaded() -> bool:
@@ -31,16 +33,24 @@ def _remember(session: Session, transaction: object, connection: sa.Connection) 
 
 def mark_changed(writer: Session | sa.Connection) -> None:
     """
-    The manager notices only the ORM's writes. It would roll back a transaction with nothing but a push, and report a commit.
+    Tell the transaction manager about a write.
+
+    It notices only the ORM's writes, so it would roll back a transaction with nothing but a push, and report a commit.
     """
-    session = writer if isinstance(writer, Session) else _sessions[writer]() if writer in _sessions else None
-    if session is not None and session.in_transaction() and (events := _events_of(session)) is not None:
+    session = None
+    if isinstance(writer, Session):
+        session = writer
+    elif writer in _sessions:
+        session = _sessions[writer]()
+    if session is None or not session.in_transaction():
+        return
+    if (events := _events_of(session)) is not None:
         events.mark_changed(session)
 
 
 def roll_back(session: Session) -> None:
     """
-    Through the manager if there is one, which would otherwise try to commit the ended transaction later.
+    Roll back a session and its transaction manager, which would otherwise try to commit the ended transaction later.
     """
     if (events := _events_of(session)) is not None:
         events.transaction_manager.abort()
@@ -49,14 +59,17 @@ def roll_back(session: Session) -> None:
 
 def refuse_managed(session: object) -> None:
     """
+    Check that the queue may commit this session.
+
     Raises:
         NotTransactional: only a transaction manager may commit this session.
     """
     if isinstance(session, Session) and _events_of(session) is not None:
         raise NotTransactional(
-            "session_factory makes sessions that are registered with zope.sqlalchemy, which transactional handlers and queue.begin() "
-            "cannot commit: leave session_factory out, or give it a sessionmaker that is not registered. Give the registered session "
-            "to current_session="
+            "session_factory makes sessions that are registered with zope.sqlalchemy, "
+            "which transactional handlers and queue.begin() cannot commit: "
+            "leave session_factory out, or give it a sessionmaker that is not registered. "
+            "Give the registered session to current_session="
         )
 
 
