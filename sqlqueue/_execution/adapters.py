@@ -1,5 +1,5 @@
 """
-Middleware of the other kind than its handler: plain around an async one, or async around a plain one. Each costs a switch of threads.
+Adapts plain middleware to async handlers, and async middleware to plain ones. Each adapter costs a thread switch.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class LoopInThread:
 
 def adapted(layer: Layer, *, is_async: bool, loop: HandlerLoop | None) -> Layer:
     """
-    Return the middleware in its handler's kind.
+    Return the middleware as async for an async handler, and as plain for a plain one.
 
     Args:
         loop: where async middleware of plain handlers runs. Without it, on a loop that lasts for one job.
@@ -49,7 +49,8 @@ async def _in_thread(layer: Layer, context: JobContext, call_next: CallNext) -> 
     is_cancelled = False
 
     def start(result: Future[Any]) -> None:
-        tasks.append(task := asyncio.create_task(_resolve(result, call_next)))
+        task = asyncio.create_task(_resolve(result, call_next))
+        tasks.append(task)
         task.add_done_callback(lambda task: _cancel_unresolved(result))
         if is_cancelled:
             task.cancel()
@@ -99,7 +100,7 @@ async def _resolve(result: Future[Any], call: CallNext) -> None:
 
 def _cancel_unresolved(result: Future[Any]) -> None:
     """
-    For a task that was cancelled before its first step.
+    Resolve the result of a task that was cancelled before it started.
     """
     if not result.done():
         result.set_exception(asyncio.CancelledError())

@@ -21,10 +21,10 @@ MAX_THREADS = 4
 
 class BlockingCalls:
     """
-    Makes blocking calls for coroutines, in a few threads that start when they are needed, or in one that lends itself with `serve`.
+    Makes blocking calls for coroutines, in a few threads that start on demand, or in the thread that calls `serve`.
 
-    The threads are daemons, as a database that does not answer must not keep the process from ending. They are few, as each may hold
-    a connection.
+    The threads are daemons, as a database that does not answer must not keep the process from ending. They are few, as
+    each may hold a connection.
     """
 
     def __init__(self, max_threads: int = MAX_THREADS) -> None:
@@ -36,8 +36,10 @@ class BlockingCalls:
 
     async def run(self, call: Callable[[], T], *, on_cancel: Callable[[], object] = lambda: None) -> T:
         """
-        Make a call with a copy of the current context variables. A task that is cancelled meanwhile still waits for the end of the call,
-        which is never left half done. `on_cancel` can hurry it.
+        Make a call with a copy of the current context variables.
+
+        A task that is cancelled meanwhile still waits for the end of the call, which is never left half done.
+        `on_cancel` can hurry it.
         """
         if self._is_closed:  # no thread would answer, and the task could not be cancelled
             raise RuntimeError("the worker has stopped")
@@ -80,7 +82,7 @@ class BlockingCalls:
         """
         while (call := self._calls.get()) is not None:
             call()
-            del call  # and what it knows of a job
+            del call  # or this idle thread would keep the job's data alive
 
     def close(self) -> None:
         self._is_closed = True

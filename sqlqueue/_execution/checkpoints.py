@@ -1,8 +1,8 @@
 """
 Checkpoints: where a long job resumes.
 
-A claim does not read the cursor, as few jobs have one. A checkpoint marks its row with a header instead, and only a marked job costs a
-query before its handler starts. Reading on first use would block the event loop of an async handler.
+A claim does not read the cursor, as few jobs have one. A checkpoint marks its row with a header instead, and only a
+marked job costs a query before its handler starts. Reading on first use would block the event loop of an async handler.
 """
 
 from __future__ import annotations
@@ -27,13 +27,17 @@ __all__ = ["load_cursor", "save_checkpoint"]
 
 def load_cursor(run: HandlerRun) -> None:
     """
+    Read the job's last checkpoint into `run.cursor`.
+
     Raises:
-        NotStarted: the database is unreachable, or the job is not ours any more. Without its cursor it would start over.
+        NotStarted: the database is unreachable, or the job is not ours any more. Without its cursor it would start
+            over.
     """
     assert run.host.store is not None
 
     def read(connection: sa.Connection, tables: Tables) -> sa.Row[Any] | None:
-        cursor = tables.jobs.c.checkpoint if has_v2(connection, tables) else sa.null()  # the header may have been copied from elsewhere
+        # The header may have been copied from another database, whose tables have the column.
+        cursor = tables.jobs.c.checkpoint if has_v2(connection, tables) else sa.null()
         is_ours = (tables.jobs.c.id == run.delivery.id) & fence(tables.jobs, run.delivery.token)
         return connection.execute(sa.select(cursor).select_from(tables.jobs).where(is_ours)).first()
 
@@ -69,10 +73,11 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     except BaseException as error:
         if run.transaction is None:
             raise
-        # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page permanently.
+        # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page
+        # permanently.
         if isinstance(error, Exception):
             halt(run, error)
-        run.halted_by = RuntimeError("the handler went on after its checkpoint was interrupted")
+        run.halted_by = RuntimeError("the handler continued after its checkpoint was interrupted")
         raise
     run.cursor = cursor
     if attempt != run.delivery.attempt:
@@ -82,12 +87,17 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
 
 def _attempt_after(run: HandlerRun, cursor: str) -> int:
     """
-    The attempt that a dead worker has cost is given back when the next run gets further. A job that kills its worker at the same cursor
-    every time still runs out of attempts.
+    The attempt that a dead worker has cost is given back when the next run gets further.
+
+    A job that kills its worker at the same cursor every time still runs out of attempts.
     """
-    run.resumed_at = first_cursor, attempt = run.resumed_at or (run.cursor, run.delivery.attempt)
+    if run.resumed_at is None:
+        run.resumed_at = (run.cursor, run.delivery.attempt)
+    first_cursor, attempt = run.resumed_at
     has_advanced = run.delivery.reclaimed_from is not None and cursor != first_cursor
-    return max(attempt - 1, 1) if has_advanced and not run.delivery.is_marked else attempt  # a marked attempt stays the last one
+    if has_advanced and not run.delivery.is_marked:  # a marked attempt stays the last one
+        return max(attempt - 1, 1)
+    return attempt
 
 
 def _write(run: HandlerRun, cursor: str, attempt: int, connection: sa.Connection, tables: Tables) -> None:

@@ -1,9 +1,9 @@
 """
 From a chunk of jobs to an outcome for each.
 
-A call that fails is repeated with halves of its items, until the bad ones stand alone. Only a job that fails alone uses an attempt. If
-nothing works, the search stops and goes on after a backoff, with twice as many single items each time. So an outage costs few calls,
-and the search ends however many items are bad.
+A call that fails is repeated with halves of its items, until the bad ones stand alone. Only a job that fails alone uses
+an attempt. If nothing works, the search stops and goes on after a backoff, with twice as many single items each time.
+So an outage costs few calls, and the search ends however many items are bad.
 """
 
 from __future__ import annotations
@@ -29,12 +29,14 @@ __all__ = ["into_runs", "run_chunk"]
 
 FIRST_PROBES = 4
 MAX_FAILURES_IN_A_ROW = 64
-"""Once a call has worked, it takes this many failures to suspect an outage. Nine bad items in ten rarely cause as many."""
+"""
+Once a call has worked, it takes this many failures to suspect an outage. Nine bad items in ten rarely cause as many.
+"""
 
 
 def into_runs(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
     """
-    Claimed jobs as chunks and single jobs, in order.
+    Group claimed jobs into chunks and single jobs, keeping their order.
     """
     runs: dict[int, list[HeldJob]] = {}
     for job in jobs:
@@ -42,9 +44,11 @@ def into_runs(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
     return list(runs.values())
 
 
-def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Callable[[HandlerRun], Outcome]) -> list[Outcome]:
+def run_chunk(
+    registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Callable[[HandlerRun], Outcome]
+) -> list[Outcome]:
     """
-    Returns the outcomes in the order of the jobs.
+    Run a chunk, and return the outcomes in the order of its jobs.
 
     Args:
         call: runs the handler once, for the `members` of the run that it is given.
@@ -58,20 +62,25 @@ def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Cal
 
 def _into_calls(registry: Registry, jobs: Sequence[HeldJob], *, is_ordered: bool) -> Iterator[Sequence[HeldJob]]:
     """
-    Split a chunk as far as earlier claims have narrowed it. And the context is that of a call's first job: if any code gets it, no item
-    must run under another's tenant or batch. An item that cannot be decrypted stands alone.
+    Split a chunk into calls, no larger than earlier claims have narrowed it down to.
+
+    A call has the context of its first job. So if any code gets that context, items are also split by headers and
+    batch, or one could run under another's tenant. An item that cannot be decrypted gets a call of its own.
     """
     first = jobs[0].delivery
     has_context = registry.shows_context(first.name, first.queue)
-    unreadable = {job for job in jobs if RESERVED in job.delivery.payload and not registry.keyring.can_decrypt(job.delivery.payload)}
+    can_decrypt = registry.keyring.can_decrypt
+    unreadable = {job for job in jobs if RESERVED in job.delivery.payload and not can_decrypt(job.delivery.payload)}
     if not (has_context or unreadable or any(job.delivery.findings.max_call for job in jobs)):
         yield jobs
         return
 
     def kind_of(job: HeldJob) -> tuple[Any, ...]:
         item = job.delivery
-        context = (significant_headers(item.headers), item.batch or 0, item.callback_of or 0, item.failure_of or 0) if has_context else ()
-        return 1 if job in unreadable else item.findings.max_call, *context
+        max_call = 1 if job in unreadable else item.findings.max_call
+        if not has_context:
+            return (max_call,)
+        return max_call, significant_headers(item.headers), item.batch or 0, item.callback_of or 0, item.failure_of or 0
 
     for (max_call, *_), group in groupby(jobs if is_ordered else sorted(jobs, key=kind_of), kind_of):
         part = list(group)
@@ -80,7 +89,9 @@ def _into_calls(registry: Registry, jobs: Sequence[HeldJob], *, is_ordered: bool
 
 
 class _ChunkRun:
-    def __init__(self, registry: Registry, host: Host, call: Callable[[HandlerRun], Outcome], lines: Mapping[int, Key]) -> None:
+    def __init__(
+        self, registry: Registry, host: Host, call: Callable[[HandlerRun], Outcome], lines: Mapping[int, Key]
+    ) -> None:
         self.outcomes: dict[HeldJob, Outcome] = {}
         """A job that gets none is returned to the queue."""
         self._registry = registry
@@ -101,12 +112,18 @@ class _ChunkRun:
         Find the bad items of a call that has failed.
         """
         runs = self._runs(jobs)
-        if len(runs) <= 1:  # of one order key, the second half runs only if the first is done
-            for half in (half for run in runs for half in (run[: len(run) // 2], run[len(run) // 2 :])):
-                self.resolve(half)
+        if len(runs) <= 1:  # within one order key, the second half runs only if the first is done
+            for run in runs:
+                middle = len(run) // 2
+                self.resolve(run[:middle])
+                self.resolve(run[middle:])
             return
-        halves = [[job for run in part for job in run] for part in (runs[: len(runs) // 2], runs[len(runs) // 2 :])]
-        failed = [(half, outcome) for half in halves if (outcome := self._try(half)) is not None]
+        middle = len(runs) // 2
+        failed = []
+        for part in (runs[:middle], runs[middle:]):
+            half = [job for run in part for job in run]
+            if (outcome := self._try(half)) is not None:
+                failed.append((half, outcome))
         for job in _probes([run[0] for run in runs]):
             if self._failures_left <= 0:
                 self._try([job])
@@ -117,7 +134,8 @@ class _ChunkRun:
 
     def _try(self, jobs: Sequence[HeldJob]) -> Outcome | None:
         """
-        Call the handler with those of the jobs that may run. Returns the outcome if it is not known which of several has caused it.
+        Call the handler with those of the jobs that may run. Returns the outcome if it is not known which of several
+        has caused it.
         """
         if not (members := self._runnable(jobs)):
             return None
@@ -125,8 +143,10 @@ class _ChunkRun:
         if self.outcomes and self._host.is_stopping:  # a shutdown does not wait for all remaining calls
             self.outcomes.update(dict.fromkeys(members, RETURNED))
             return None
-        outcome = self._call_with(run := HandlerRun(lead, self._host, members))
-        if lead.report.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
+        run = HandlerRun(lead, self._host, members)
+        outcome = self._call_with(run)
+        # The queue's WithoutOverlapping could park only the first job.
+        if lead.report.blocked_by is not None and not outcome.delay:
             outcome = replace(outcome, delay=RETRY_DELAY)
         if outcome.failure is not None or outcome.status is Status.DISCARDED:
             for job in members:  # middleware may release the next call, or the worker may stop
@@ -136,17 +156,29 @@ class _ChunkRun:
                     job.delivery = replace(job.delivery, payload=from_json(job.delivery.payload_text))
                 self._failures_left -= 1
                 return outcome
-        self._failures_left = MAX_FAILURES_IN_A_ROW if _is_answer(lead.delivery, outcome) else self._failures_left - 1
+        if _rules_out_outage(lead.delivery, outcome):
+            self._failures_left = MAX_FAILURES_IN_A_ROW
+        else:
+            self._failures_left -= 1
+        self._end_members(run, outcome)
+        return None
+
+    def _end_members(self, run: HandlerRun, outcome: Outcome) -> None:
+        """
+        Give each job of a call its outcome.
+        """
+        members = run.members
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
-            if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
+            # The jobs that held the turns are gone, so the other jobs of their keys have to be claimed again.
+            if outcome.committed:
                 self._held_up.update(self._lines[job.delivery.id] for job in members if job.delivery.id in self._lines)
             for index, own in (run.item_outcomes or {}).items():
                 self._end(members[index], own)
         else:
+            is_released = outcome.status is Status.RELEASED
             for job in members:
-                self._end(job, fail_if_too_late(job.delivery, outcome) if outcome.status is Status.RELEASED else outcome)
-        return None
+                self._end(job, fail_if_too_late(job.delivery, outcome) if is_released else outcome)
 
     def _call_with(self, run: HandlerRun) -> Outcome:
         lead = run.held
@@ -160,14 +192,15 @@ class _ChunkRun:
             job.has_lock = has_lock
         outcome = self._call(run)
         for job in members:
-            job.has_lock = job.has_lock if outcome.committed else lambda: False
+            if not outcome.committed:
+                job.has_lock = lambda: False
             if lead.report.started is not None:
                 job.note(started=lead.report.started, ended=lead.report.ended)
         return outcome
 
     def _back_off(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
         """
-        Nothing works, so the failures say nothing about the items. When the outage is over, one call will do for all.
+        Retry the jobs later without using an attempt. During an outage, failures say nothing about the items.
         """
         for job in jobs:
             job.learn(max_call=0)
@@ -215,7 +248,7 @@ def _probes(jobs: Sequence[HeldJob]) -> list[HeldJob]:
     return [jobs[number * step + number % 2] for number in range(count)]
 
 
-def _is_answer(delivery: Delivery, outcome: Outcome) -> bool:
+def _rules_out_outage(delivery: Delivery, outcome: Outcome) -> bool:
     """
     Whether a call shows that there is no outage: it has worked, or has failed in a way that is not retried.
     """

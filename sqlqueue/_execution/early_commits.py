@@ -19,8 +19,10 @@ __all__ = ["refusing_commits"]
 
 def refusing_commits(session: Session | sa.Connection, connection: sa.Connection | None) -> ExitStack:
     """
+    Return a block in which a commit of the session or its connection raises NotTransactional.
+
     Args:
-        connection: that of the session. None for the connection of a test, whose transaction has to go on.
+        connection: the session's connection. None for the connection of a test, whose transaction must stay open.
     """
     block = ExitStack()
 
@@ -38,7 +40,7 @@ def refusing_commits(session: Session | sa.Connection, connection: sa.Connection
 
 
 def _roll_back_and_refuse(connection: sa.Connection) -> NoReturn:
-    connection.connection.rollback()  # SQLAlchemy takes a transaction for ended when its commit has raised
+    connection.connection.rollback()  # SQLAlchemy treats a transaction as ended once its commit has raised
     _refuse()
 
 

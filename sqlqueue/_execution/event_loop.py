@@ -36,8 +36,8 @@ class HandlerLoop:
     Runs tasks on an event loop for other threads.
 
     Args:
-        host: the application's task, whose loop is used. Without it the first task starts a loop in a thread, which survives whatever
-            tasks do.
+        host: the application's task, whose loop is used. Without it the first task starts a loop in a thread, which
+            survives whatever tasks do.
         on_death: called with the error that has ended that thread.
     """
 
@@ -54,7 +54,7 @@ class HandlerLoop:
         self._on_death = on_death
         self._guard = threading.Lock()
         self._tasks: dict[Task, Callable[[Task], object]] = {}
-        """With what to call at their end. A loop keeps no reference of its own."""
+        """The running tasks, each with its callback. The loop itself keeps only weak references."""
         self._loop: asyncio.AbstractEventLoop | None = None
         """None until the first task."""
         self._pending: deque[tuple[contextvars.Context, Work, Callable[[Task], object]]] = deque()
@@ -104,11 +104,12 @@ class HandlerLoop:
         try:
             use_separate_pools()
             with asyncio.Runner() as runner:
-                started.set_result(loop := runner.get_loop())
+                loop = runner.get_loop()
+                started.set_result(loop)
                 while not self._closed.is_set():
                     try:
                         loop.run_forever()
-                    except BaseException as error:  # a task that a handler has started may raise SystemExit: the loop goes on
+                    except BaseException as error:  # the loop must survive a SystemExit in a task of a handler
                         log.error("a task that a job has left on the event loop raised %s", type(error).__name__)
         except BaseException as error:
             if not started.done():
@@ -150,9 +151,12 @@ class HandlerLoop:
 
 def is_cancelled_with_host() -> bool:
     """
-    Whether both the current task and the one that runs its worker are cancelled: the program ends, as `asyncio.run` does.
+    Whether both the current task and the worker's task are cancelled, as happens at the end of `asyncio.run`.
     """
-    return (host := _host.get()) is not None and all(task is not None and task.cancelling() for task in (host, asyncio.current_task()))
+    host = _host.get()
+    if host is None:
+        return False
+    return all(task is not None and task.cancelling() for task in (host, asyncio.current_task()))
 
 
 def current_task_canceller() -> Callable[[], object]:
@@ -161,7 +165,8 @@ def current_task_canceller() -> Callable[[], object]:
     """
     task = asyncio.current_task()
     assert task is not None
-    return partial(_cancel, weakref.ref(task))  # weak, because the job keeps this function and the task's context keeps the job
+    # A weak reference, because the job keeps this function and the task's context keeps the job.
+    return partial(_cancel, weakref.ref(task))
 
 
 def _cancel(reference: weakref.ref[asyncio.Task[Any]]) -> None:

@@ -1,7 +1,9 @@
 """
-Recognizes code in which an exception from outside would harm other jobs: it would leave a lock taken, or cost a pool a connection for good.
+Recognizes code in which an exception from outside would harm other jobs: it would leave a lock taken, or cost a pool a
+connection for good.
 
-Only short stretches count. Where a thread may wait again and again, as for a connection or a driver, it has to be interrupted.
+Only short stretches count. Where a thread may wait again and again, as for a connection or a driver, it has to be
+interrupted.
 """
 
 from __future__ import annotations
@@ -26,8 +28,10 @@ LOCKING = {
 
 def is_fragile(frames: Iterable[FrameType]) -> bool:
     """
+    Whether a thread is in code that must not be interrupted.
+
     Args:
-        frames: those of a thread, the innermost first.
+        frames: the thread's stack, the innermost first.
     """
     for frame in frames:
         module = str(frame.f_globals.get("__name__"))

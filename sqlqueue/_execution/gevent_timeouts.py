@@ -1,5 +1,6 @@
 """
-Timeouts after gevent's `patch_all()`, when the worker's threads are greenlets, in which Python cannot raise an exception.
+Timeouts after gevent's `patch_all()`, when the worker's threads are greenlets, in which Python cannot raise an
+exception.
 """
 
 from __future__ import annotations
@@ -10,15 +11,15 @@ from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar
 
 from ..errors import JobTimeout
-from .timeouts import BUSY_PAUSE, Watch, frames_from, places
+from .timeouts import BUSY_PAUSE, Watch, format_stack, frames_from
 
 __all__ = ["GEVENT_LIMITS", "GreenletWatch", "threads_are_greenlets"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
 GEVENT_LIMITS = (
-    "gevent has patched threading: while a handler computes or blocks in a C library, timeouts do not fire, leases are not renewed and no "
-    "other job runs",
+    "gevent has patched threading: while a handler computes or blocks in a C library, "
+    "timeouts do not fire, leases are not renewed and no other job runs",
     "isolate such jobs, or do not call patch_all() in workers",
 )
 
@@ -34,7 +35,8 @@ class GreenletWatch(Watch):
 
     def run(self, call: Callable[[], T]) -> T:
         self._gevent: Any = sys.modules["gevent"]
-        self._greenlet, self._loop = self._gevent.getcurrent(), self._gevent.get_hub().loop
+        self._greenlet = self._gevent.getcurrent()
+        self._loop = self._gevent.get_hub().loop
         self._may_raise = True
         self._shields = 0
         self.start()
@@ -55,7 +57,7 @@ class GreenletWatch(Watch):
         def call_shielded(*args: P.args, **kwargs: P.kwargs) -> T:
             if self._gevent.getcurrent() is not self._greenlet:
                 return call(*args, **kwargs)
-            time.sleep(0)  # let the clock be watched: the handler may wait nowhere else
+            time.sleep(0)  # yield to the greenlet that enforces timeouts: the handler may yield nowhere else
             if self.fired and self._may_raise and not self._shields:
                 self._may_raise = False
                 raise self.error(self.text)
@@ -76,7 +78,7 @@ class GreenletWatch(Watch):
         return True
 
     def stack(self) -> str:
-        return places(frames_from(self._greenlet.gr_frame))
+        return format_stack(frames_from(self._greenlet.gr_frame))
 
     def _throw(self) -> None:
         if self._may_raise and self._shields:

@@ -1,5 +1,7 @@
 """
-Synchronous code that awaits, through the greenlets behind SQLAlchemy's `run_sync`. It lets one function serve plain and async handlers.
+Synchronous code that awaits, through the greenlets behind SQLAlchemy's `run_sync`.
+
+It lets one function serve plain and async handlers.
 """
 
 from __future__ import annotations

@@ -62,10 +62,15 @@ def open_session(database: QueueDatabase, kind: SessionType) -> HandlerSession:
     """
     if is_async_type(kind):
         return await_only(_open_async(database, kind))
-    session = database.new_connection() if issubclass(kind, sa.Connection) else checked_session(database.new_session(kind))
+    session: Session | sa.Connection
+    if issubclass(kind, sa.Connection):
+        session = database.new_connection()
+    else:
+        session = checked_session(database.new_session(kind))
     opened = HandlerSession(session, session)
     if database.shard is not None and isinstance(session, Session):
-        (scope := contextlib.ExitStack()).enter_context(database.pin(session))
+        scope = contextlib.ExitStack()
+        scope.enter_context(database.pin(session))
         opened.on_close = scope.close
     return opened
 
@@ -75,8 +80,10 @@ def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSess
     `open_session`, as soon as jobs may take another connection from its pool.
     """
     is_session = issubclass(kind, Session) or hasattr(kind, "sync_session_class")
-    # A session connects when it is first used. A Connection does so at once, so a session has to tell its pool.
-    opened = open_session(database, kind if is_session else _async_session_class() if is_async_type(kind) else Session)
+    session_kind = kind
+    if not is_session:  # a Connection would connect at once, so find its pool through a session, which connects lazily
+        session_kind = _async_session_class() if is_async_type(kind) else Session
+    opened = open_session(database, session_kind)
     assert isinstance(opened.sync, Session)
     release_share = None
     try:
@@ -107,8 +114,10 @@ async def _open_async(database: QueueDatabase, kind: SessionType) -> HandlerSess
         assert connection.sync_connection is not None
         return HandlerSession(connection, connection.sync_connection)
     session = await database.new_async_session(kind)
-    (scope := contextlib.ExitStack()).enter_context(await database.pin_async(session))
-    if isinstance(scoped := database.session_factory, async_scoped_session):
+    scope = contextlib.ExitStack()
+    scope.enter_context(await database.pin_async(session))
+    scoped = database.session_factory
+    if isinstance(scoped, async_scoped_session):
         scope.enter_context(registered(scoped, session))
     return HandlerSession(session, session.sync_session, scope.close)
 
@@ -119,7 +128,8 @@ def checked_session(made: Any) -> Session:
     """
     session = made() if isinstance(made, scoped_session) else made
     if not isinstance(session, Session):
-        raise TypeError(f"session_factory: it has to make a Session, got {type(session).__name__}")
+        raise TypeError(f"session_factory must return a Session, got {type(session).__name__}")
     if session.in_transaction():
-        session.rollback()  # a scoped_session may hold what an earlier handler of this thread has left, which must not be committed
+        # A scoped_session may hold what an earlier handler of this thread has left, which must not be committed.
+        session.rollback()
     return session

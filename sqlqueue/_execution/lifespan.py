@@ -60,7 +60,9 @@ class Lifespan:
 
 async def _hold(factory: LifespanFactory, opened: asyncio.Future[None]) -> None:
     """
-    Keep the lifespan open until this task is cancelled. It is opened and closed in the same task, as some libraries need that.
+    Keep the lifespan open until this task is cancelled.
+
+    It is opened and closed in the same task, as some libraries need that.
     """
     try:
         async with factory():
@@ -71,6 +73,7 @@ async def _hold(factory: LifespanFactory, opened: asyncio.Future[None]) -> None:
         if opened.done():
             log.error("the lifespan of the queue raised %s when it was closed", type(error).__name__)
         else:
-            log.error("async jobs wait, as the lifespan of the queue cannot be opened: %s: %s", type(error).__name__, error)
+            text = "async jobs are waiting, because the lifespan of the queue cannot be opened: %s: %s"
+            log.error(text, type(error).__name__, error)
             opened.set_exception(error if isinstance(error, Exception) else RuntimeError(type(error).__name__))
             opened.exception()  # mark it as retrieved: nobody may be waiting any more

@@ -23,15 +23,20 @@ KEY_FUNCTIONS_SECONDS = 0.5  # key functions are the application's, and the clai
 
 class _NoHost(Host):
     """
-    A key function may read its context. The job is not running yet.
+    The host in the context that a key function reads. The job is not running yet.
     """
 
 
-def find_limits(registry: Registry, deliveries: Sequence[Delivery], clock: Callable[[], float] = time.monotonic) -> None:
+def find_limits(
+    registry: Registry, deliveries: Sequence[Delivery], clock: Callable[[], float] = time.monotonic
+) -> None:
     """
     Set `limits` of each job. A limit that is left out here is checked when the job starts.
     """
-    layers = {kind: found for kind in {(job.name, job.queue) for job in deliveries} if (found := _limiting_layers(registry, *kind))}
+    layers = {}
+    for name, queue in {(job.name, job.queue) for job in deliveries}:
+        if found := _limiting_layers(registry, name, queue):
+            layers[name, queue] = found
     until = clock() + KEY_FUNCTIONS_SECONDS
     for delivery in deliveries if layers else ():
         if (delivery.name, delivery.queue) in layers and clock() < until:
@@ -45,7 +50,9 @@ def _limiting_layers(registry: Registry, name: str, queue: str) -> list[Concurre
     options = registry.handler_options(name)
     layers = (*registry.middleware, *registry.queue_middleware.get(queue, ()), *(options.middleware or ()))
     # A key function may read what a header reader sets, and a subclass may do anything.
-    own = [] if options.limit is None or registry.header_readers else [ConcurrencyLimit(options.limit, options.limit_key)]
+    own = []
+    if options.limit is not None and not registry.header_readers:
+        own.append(ConcurrencyLimit(options.limit, options.limit_key))
     return own + [layer for layer in layers if type(layer) is WithoutOverlapping and layer.is_known_at_claim]
 
 
@@ -56,4 +63,8 @@ def _set_limits(registry: Registry, delivery: Delivery, layers: Sequence[Concurr
     context = context_of(HandlerRun(held, _NoHost(), arguments=arguments, signature=job.signature))
     context.name = job.name
     make_current(context)
-    delivery.limits = tuple({limit.key: limit for layer in layers for limit in [layer.limit_of(context)]}.values())
+    limits = {}
+    for layer in layers:
+        limit = layer.limit_of(context)
+        limits[limit.key] = limit
+    delivery.limits = tuple(limits.values())

@@ -1,7 +1,8 @@
 """
 Limits how many connections of a pool transactional jobs hold at once.
 
-If they took all, the application's requests would wait for them, and handlers that open a second transaction would wait for each other.
+If they took all, the application's requests would wait for them, and handlers that open a second transaction would wait
+for each other.
 """
 
 from __future__ import annotations
@@ -32,16 +33,25 @@ _permits: WeakKeyDictionary[Pool, dict[asyncio.AbstractEventLoop | None, Any]] =
 
 def take_share(session: Session, tables: Tables) -> Callable[[], object]:
     """
-    Wait until a job may take a connection from the pool behind this session. Returns the function to call when it has given that back.
+    Wait until a job may take a connection from the pool behind this session. Returns the function to call when it has
+    given that back.
 
     Raises:
         sqlalchemy.exc.TimeoutError: the pool's timeout has passed.
     """
-    engine = jobs_bind(session, tables) if is_sharded(session) else session.bind or session.get_bind(clause=sa.update(tables.jobs))
-    if not isinstance(engine, sa.Engine) or not isinstance(pool := engine.pool, QueuePool):
+    if is_sharded(session):
+        engine = jobs_bind(session, tables)
+    else:
+        engine = session.bind or session.get_bind(clause=sa.update(tables.jobs))
+    if not isinstance(engine, sa.Engine):
+        return lambda: None
+    pool = engine.pool
+    if not isinstance(pool, QueuePool):
         return lambda: None
     loop = asyncio.get_running_loop() if engine.dialect.is_async else None
-    if (permits := (by_loop := _permits.setdefault(pool, {})).get(loop)) is None:
+    by_loop = _permits.setdefault(pool, {})
+    permits = by_loop.get(loop)
+    if permits is None:
         if not (capacity := pool_capacity(engine)):
             return lambda: None
         for closed in [other for other in list(by_loop) if other is not None and other.is_closed()]:
@@ -63,12 +73,13 @@ async def _acquire(permits: asyncio.Semaphore, timeout: float) -> None:
 
 
 def _new_permits(capacity: int, *, is_async: bool) -> asyncio.Semaphore | SimpleQueue[None]:
-    # On the application's loop less than half: requests then get a connection even if every job opens a second one.
+    # On the application's loop, take less than half, so that requests get a connection even if every job opens two.
     is_shared = is_async and not has_separate_pools()
     count = max((capacity - 1) // 2 if is_shared else capacity * 4 // 5, 1)
     if is_async:
         return asyncio.Semaphore(count)
-    permits: SimpleQueue[None] = SimpleQueue()  # a timeout, which is raised in the handler's thread, cannot interrupt it half-way
+    # Unlike a Semaphore, a SimpleQueue cannot be interrupted half-way by a timeout in the handler's thread.
+    permits: SimpleQueue[None] = SimpleQueue()
     for _ in range(count):
         permits.put(None)
     return permits

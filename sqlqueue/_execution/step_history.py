@@ -1,5 +1,7 @@
 """
-The stored steps of one run. The handler starts from its top, and each step or wait first looks here whether it has ended before.
+The stored steps of one run.
+
+The handler starts from its top, and each step or wait first looks here whether it has ended before.
 """
 
 from __future__ import annotations
@@ -44,22 +46,32 @@ class StepFailed(Fail):
 
 class StepHistory:
     """
-    Reads and writes the steps of a run. An error of its own statements halts the run: a handler that caught it would take it for the
-    error of a step, and might compensate for one that has committed.
+    Reads and writes the steps of a run.
+
+    An error of its own statements halts the run: a handler that caught it would mistake it for the error of a step, and
+    might compensate for one that has committed.
     """
 
     def __init__(self, run: HandlerRun) -> None:
         self.caught: Operation[object] | None = None
-        """Stores the last error that the handler was given. It runs only if the handler goes on, so any other error is retried."""
+        """
+        Stores the last error that the handler was given.
+
+        It runs only if the handler goes on, so any other error is retried.
+        """
         self.unstored: Exception | None = None
-        """Ends a handler that goes on after an error that is never stored. It might compensate for a step that succeeds later."""
+        """
+        Ends a handler that goes on after an error that is never stored.
+
+        It might compensate for a step that succeeds later.
+        """
         self.read_at = 0.0
         """When the steps were read, by the clock of the delivery."""
         self._run = run
         self._stored: dict[tuple[Kind, str], Step] | None = None
         self._names: set[str] = set()
         self._busy = threading.Lock()
-        self._writes_at_once = False
+        self._has_combined_write = False
         """One statement can store a step and update the job."""
 
     def running(self, name: str) -> AbstractContextManager[object]:
@@ -72,15 +84,21 @@ class StepHistory:
         if self._run.halted_by is not None:
             raise Halted
         if self._run.timed_out:
-            halt(self._run, JobTimeout("the handler has gone on to another step after its timeout"))
+            halt(self._run, JobTimeout("the handler began another step after its timeout"))
         if self.unstored is not None:
             halt(self._run, self.unstored)
         if name in self._names:
-            raise StepError(f"this run has used the name {name!r} before: give each step its own, as in f'page {{number}}'")
+            raise StepError(
+                f"this run has used the name {name!r} before: give each step its own, as in f'page {{number}}'"
+            )
         if not self._busy.acquire(blocking=False):
-            raise StepError(f"the step {name!r} began while another was under way: steps run one at a time, and join() runs jobs at once")
+            raise StepError(
+                f"the step {name!r} began while another was running: "
+                "steps run one at a time, so use join() to run jobs in parallel"
+            )
         self._names.add(name)
-        (block := ExitStack()).callback(self._busy.release)  # @contextmanager would assign to the step's error, which may be frozen
+        block = ExitStack()  # @contextmanager would assign to the step's error, which may be frozen
+        block.callback(self._busy.release)
         return block
 
     def find(self, kind: Kind, name: str) -> Step | None:
@@ -97,7 +115,7 @@ class StepHistory:
             if self._run.held.lost:
                 halt(self._run, Release())
             if len(self._names) > MAX_STEPS:
-                self.fail(name, f"is one too many: a job can have {MAX_STEPS:,} steps")
+                self.fail(name, f"exceeds the limit: a job can have {MAX_STEPS:,} steps")
         return step
 
     def read(self, operation: Operation[T], *, autocommit: bool = False) -> T:
@@ -108,7 +126,9 @@ class StepHistory:
 
     def write(self, operation: Operation[T], *, finishes_step: bool = False) -> T | None:
         """
-        Run an operation in a transaction that has locked the job's row, if the job is still ours. Does nothing if it has no row.
+        Run an operation in a transaction that has locked the job's row, if the job is still ours.
+
+        Does nothing if it has no row.
         """
 
         def fenced(connection: sa.Connection, tables: Tables) -> T:
@@ -128,9 +148,10 @@ class StepHistory:
         Store a step that has returned.
         """
 
-        def at_once() -> bool:
+        def in_one_statement() -> bool:
+            insert = partial(self._insert_in_one_statement, step=step, took=took)
             try:
-                is_stored = write_when_connected(self._run, partial(self._insert_at_once, step=step, took=took), autocommit=True)
+                is_stored = write_when_connected(self._run, insert, autocommit=True)
             except DBAPIError as error:
                 if not error.connection_invalidated:
                     raise
@@ -140,7 +161,7 @@ class StepHistory:
             return is_stored
 
         with self._halting():
-            if self._writes_at_once and self._run.shielded(at_once)():
+            if self._has_combined_write and self._run.shielded(in_one_statement)():
                 return
         self.write(partial(insert_step, job_id=self._run.delivery.id, step=step, took=took), finishes_step=True)
 
@@ -151,7 +172,8 @@ class StepHistory:
         Raises:
             StaleDelivery: the job is not ours any more.
         """
-        if not (self._writes_at_once and not self._run.held.has_lock() and self._insert_at_once(connection, tables, step, took)):
+        may_combine = self._has_combined_write and not self._run.held.has_lock()
+        if not (may_combine and self._insert_in_one_statement(connection, tables, step, took)):
             self._lock_job(connection, tables, finishes_step=True)
             insert_step(connection, tables, self._run.delivery.id, step, took)
 
@@ -170,13 +192,14 @@ class StepHistory:
         attempt = self._attempt(finishes_step)
         if attempt != run.delivery.attempt or not run.delivery.has_steps:
             run.held.note(attempt=attempt, has_steps=True)
-            run.resumed_at = run.resumed_at and (run.resumed_at[0], attempt)  # or a checkpoint would restore the old count
+            if run.resumed_at is not None:  # or a checkpoint would restore the old count
+                run.resumed_at = (run.resumed_at[0], attempt)
         if finishes_step and run.held.findings.free_retries:
             run.held.learn(free_retries=0)
 
     def restore(self, name: str, text: str | None, signature: Signature | None, what: str = "stored result") -> Any:
         """
-        A stored value, as the return annotation describes it today.
+        Decode a stored value by the current return annotation.
         """
         try:
             value = read_value(text or "null", "it")
@@ -195,6 +218,8 @@ class StepHistory:
 
     def _lock_job(self, connection: sa.Connection, tables: Tables, *, finishes_step: bool) -> None:
         """
+        Lock the job's row by updating its attempts, and mark it as having steps.
+
         Raises:
             StaleDelivery: the job is not ours any more.
         """
@@ -203,21 +228,24 @@ class StepHistory:
 
     def _is_stored(self, name: str) -> bool:
         def look(connection: sa.Connection, tables: Tables) -> bool:
-            if not lock_delivery(connection, tables, *self._run.held.lease):  # waits for a commit that is still under way
+            # The lock waits for a commit that is still in progress.
+            if not lock_delivery(connection, tables, *self._run.held.lease):
                 raise StaleDelivery("step", self._run.delivery.id)
-            return any((step.kind, step.name) == (Kind.STEP, name) for step in load_steps(connection, tables, self._run.delivery.id))
+            steps = load_steps(connection, tables, self._run.delivery.id)
+            return any(step.kind == Kind.STEP and step.name == name for step in steps)
 
         return write_when_connected(self._run, look)
 
-    def _insert_at_once(self, connection: sa.Connection, tables: Tables, step: Step, took: float) -> bool:
-        return insert_finished_step(connection, tables, self._run.delivery, step, took, attempt=self._attempt(finishes_step=True))
+    def _insert_in_one_statement(self, connection: sa.Connection, tables: Tables, step: Step, took: float) -> bool:
+        attempt = self._attempt(finishes_step=True)
+        return insert_finished_step(connection, tables, self._run.delivery, step, took, attempt=attempt)
 
     def _load(self) -> list[Step]:
         delivery = self._run.delivery
 
         def load(connection: sa.Connection, tables: Tables) -> tuple[list[Step], bool, bool]:
             require_v4(connection, tables, "a job with steps")
-            self._writes_at_once = database_of(connection.dialect).writes_two_tables
+            self._has_combined_write = database_of(connection.dialect).writes_two_tables
             if delivery.has_steps:
                 return load_steps(connection, tables, delivery.id), False, False
             return [], *find_namesakes(connection, tables, delivery.id)
@@ -227,10 +255,11 @@ class StepHistory:
         steps, has_failed_twin, has_leftovers = self.read(load, autocommit=True)
         self.read_at = delivery.clock()
         if has_failed_twin:  # in the failed table this job gets a new id
-            halt(self._run, StepFailed("a failed job has the same id, so their steps would be mixed up: retry this job"))
+            problem = "a failed job has the same id, so their steps would be mixed up: retry this job"
+            halt(self._run, StepFailed(problem))
         if has_leftovers:
             with self._halting():
-                write_when_connected(self._run, lambda connection, tables: delete_steps(connection, tables, [delivery.id]))
+                write_when_connected(self._run, partial(delete_steps, job_ids=[delivery.id]))
         return steps
 
     @contextmanager

@@ -69,14 +69,18 @@ class RunSteps:
             return self._replay(step, function)
 
     async def step_async(self, name: str, function: StepFunction, /) -> Any:
-        in_thread = self.off_the_loop
+        def call_in_greenlet(session: object) -> Any:
+            return await_only(function.call_async(session))
+
         with self._history.running(name):
-            if (step := await in_thread(partial(self._find, name, function))) is None:
+            step = await self.off_the_loop(partial(self._find, name, function))
+            if step is None:
                 try:
                     if function.signature.session_type is None:
-                        step = await in_thread(partial(self._record, self._encode(name, function, await function.call_async())))
+                        finished = self._encode(name, function, await function.call_async())
+                        step = await self.off_the_loop(partial(self._record, finished))
                     else:
-                        step = await greenlet_spawn(self._run_in_session, name, function, lambda on: await_only(function.call_async(on)))
+                        step = await greenlet_spawn(self._run_in_session, name, function, call_in_greenlet)
                 except BaseException as error:
                     self._note_error(name, function, error)
                     raise
@@ -87,7 +91,7 @@ class RunSteps:
         try:
             return await self._run.in_thread(call)
         except asyncio.CancelledError:
-            self._history.unstored = StepError("a step or a wait was interrupted, and the handler went on")
+            self._history.unstored = StepError("a step or a wait was interrupted, and the handler continued")
             raise
 
     def _find(self, name: str, function: StepFunction) -> Step | None:
@@ -113,7 +117,9 @@ class RunSteps:
         if isinstance(error, Release | Retry | JobTimeout):
             self._history.unstored = error
         elif not isinstance(error, Exception):
-            self._history.unstored = StepError(f"the step {name!r} was interrupted, and the handler went on: time out inside its function")
+            self._history.unstored = StepError(
+                f"the step {name!r} was interrupted, and the handler continued: put the timeout inside its function"
+            )
         else:
             stored = store_error(error, is_sensitive=self._run.is_sensitive)
             step = Step(Kind.STEP, name, FAILED, error=stored)
@@ -123,11 +129,10 @@ class RunSteps:
         text, problem = encode_result(function.signature, raise_outcome(value))
         if problem is not None:
             self._history.fail(name, f"has a result that cannot be stored: {problem}")
-        if self._run.sessions is not None and self._run.sessions.has_uncommitted_jobs:  # no later run would enqueue them again
-            halt(
-                self._run,
-                NotTransactional(f"the step {name!r} has left an enqueue() uncommitted: commit it, or let the step take a Session"),
-            )
+        sessions = self._run.sessions
+        if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
+            problem = f"the step {name!r} has left an enqueue() uncommitted: commit it, or let the step take a Session"
+            halt(self._run, NotTransactional(problem))
         self._history.restore(name, text, function.signature, "result")  # before the commit
         return Step(Kind.STEP, name, DONE, text)
 
@@ -142,7 +147,10 @@ class RunSteps:
         """
         Commit the function's writes together with the record of its step.
         """
-        run, sessions, is_own_error, recorded = self._run, sessions_of(self._run), False, list[Step]()
+        run = self._run
+        sessions = sessions_of(run)
+        is_own_error = False
+        recorded: list[Step] = []
 
         def work(session: HandlerSession) -> Step:
             nonlocal is_own_error
@@ -197,4 +205,6 @@ class _StepTransaction:
     blocking_calls: BlockingCaller | None = None
 
     def commit_page(self, operation: object, /) -> None:
-        raise RuntimeError("context.checkpoint() cannot be called inside a step that takes a session, which commits once")
+        raise RuntimeError(
+            "context.checkpoint() cannot be called inside a step that takes a session, which commits once"
+        )

@@ -1,7 +1,10 @@
 """
-The error of a step that its handler has caught. A later run raises a stand-in, which the same `except` clause has to match.
+The error of a step that its handler has caught.
 
-Stored names are never imported. The stand-in inherits from the classes of those names that are loaded, and a clause can name no others.
+A later run raises a stand-in, which the same `except` clause has to match.
+
+Stored names are never imported. The stand-in inherits from the classes of those names that are loaded, and a clause can
+name no others.
 """
 
 from __future__ import annotations
@@ -26,10 +29,11 @@ def store_error(error: BaseException, *, is_sensitive: bool) -> str:
 
 def restore_error(text: str) -> BaseException:
     loaded: dict[tuple[str, str], list[type]] = {}
-    seen = set[int]()
-    waiting = list[type]([BaseException])
+    seen: set[int] = set()
+    waiting: list[type] = [BaseException]
     while waiting:
-        if id(kind := waiting.pop()) not in seen and "_sqlqueue_replayed" not in _of_class(kind, "__dict__"):
+        kind = waiting.pop()
+        if id(kind) not in seen and "_sqlqueue_replayed" not in _class_attribute(kind, "__dict__"):
             seen.add(id(kind))
             loaded.setdefault(_name_of(kind), []).append(kind)
             waiting += type.__subclasses__(kind)
@@ -37,13 +41,13 @@ def restore_error(text: str) -> BaseException:
 
 
 def _name_of(kind: type) -> tuple[str, str]:
-    module = _of_class(kind, "__module__")
-    return module if type(module) is str else "", str.__str__(_of_class(kind, "__qualname__"))
+    module = _class_attribute(kind, "__module__")
+    return module if type(module) is str else "", str.__str__(_class_attribute(kind, "__qualname__"))
 
 
-def _of_class(kind: type, attribute: str) -> Any:
+def _class_attribute(kind: type, attribute: str) -> Any:
     """
-    Read without running code of a metaclass, since every exception class in the process comes by here.
+    Read a class attribute without running code of a metaclass, since every exception class in the process is read.
     """
     with suppress(AttributeError):
         return vars(type)[attribute].__get__(kind)
@@ -57,12 +61,14 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
     }
     with suppress(Exception):  # an application's exception may override any attribute
         if isinstance(error, BaseExceptionGroup) and depth:
-            # For `except*`, one member of each class is enough if there are many.
-            members = error.exceptions if len(error.exceptions) <= MAX_VALUES else {type(e): e for e in error.exceptions}.values()
+            members = error.exceptions
+            if len(members) > MAX_VALUES:  # for `except*`, one member of each class is enough
+                members = tuple({type(member): member for member in members}.values())
             stored["members"] = [_stored(member, is_sensitive, depth - 1) for member in members]
         if not is_sensitive:
             found = vars(error) | {name: getattr(error, name) for name in OS_ERROR_FIELDS if isinstance(error, OSError)}
-            stored["attributes"] = dict([(name, value) for name, value in found.items() if _is_simple(value)][:MAX_VALUES])
+            simple = [(name, value) for name, value in found.items() if _is_simple(value)]
+            stored["attributes"] = dict(simple[:MAX_VALUES])
             if len(error.args) <= MAX_VALUES and all(map(_is_simple, error.args)):
                 stored["args"] = error.args
     return stored
@@ -73,14 +79,22 @@ def _is_simple(value: object) -> bool:
 
 
 def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> BaseException:
-    (module, name), message = stored["classes"][0], stored["message"]
+    module, name = stored["classes"][0]
+    message = stored["message"]
     members = [_restored(member, loaded) for member in stored.get("members", ())]
     # The methods of the original may need attributes that were not stored.
-    body = {"__module__": module, "__qualname__": name, "_sqlqueue_replayed": True, "__init__": lambda self, *args: None}
-    body |= {"__str__": lambda self: message, "__repr__": lambda self: f"{name}({message!r})"}
+    body = {
+        "__module__": module,
+        "__qualname__": name,
+        "_sqlqueue_replayed": True,
+        "__init__": lambda self, *args: None,
+        "__str__": lambda self: message,
+        "__repr__": lambda self: f"{name}({message!r})",
+    }
     error = Exception(message)
-    bases = list[type]()
-    # Several classes can have one name, if a function makes them. A class that allows no subclass is instantiated itself.
+    bases: list[type] = []
+    # Several classes can have one name, if a function makes them. A class that allows no subclass is instantiated
+    # itself.
     for base in (kind for entry in stored["classes"] for kind in loaded.get((entry[0], entry[1]), ())):
         if not any(issubclass(known, base) for known in bases):
             with suppress(Exception):
@@ -103,7 +117,10 @@ def _instance(kind: Any, message: str, members: list[BaseException]) -> Any:
     if issubclass(kind, BaseExceptionGroup):
         return BaseExceptionGroup.__new__(kind, message, members)
     try:
-        builtin: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins" and "_sqlqueue_replayed" not in vars(base))
+        builtins = (base for base in kind.__mro__ if base.__module__ == "builtins")
+        builtin: Any = next(base for base in builtins if "_sqlqueue_replayed" not in vars(base))
         return builtin.__new__(kind)
     except TypeError:  # a class of an extension module, such as pydantic's ValidationError
-        return kind.from_exception_data(message, []) if hasattr(kind, "from_exception_data") else kind.__new__(kind, message)
+        if hasattr(kind, "from_exception_data"):
+            return kind.from_exception_data(message, [])
+        return kind.__new__(kind, message)

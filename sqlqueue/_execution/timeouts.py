@@ -1,5 +1,6 @@
 """
-Timeouts of handlers: a thread that watches the clock, interrupts handlers that run too long, and reports those that do not react.
+Timeouts of handlers: a thread that watches the clock, interrupts handlers that run too long, and reports those that do
+not react.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from .fragile_code import is_fragile
 if TYPE_CHECKING:
     from .._jobs.delivery import Delivery
 
-__all__ = ["BUSY_PAUSE", "AsyncWatch", "ThreadWatch", "Timeouts", "Watch", "frames_from", "places"]
+__all__ = ["BUSY_PAUSE", "AsyncWatch", "ThreadWatch", "Timeouts", "Watch", "format_stack", "frames_from"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -33,7 +34,7 @@ T = TypeVar("T")
 STUCK_AFTER = 30.0
 """Seconds that a handler has to react before it counts as stuck."""
 BUSY_PAUSE = 0.05
-"""Seconds between two looks at a handler that is past its timeout."""
+"""Seconds between two checks of a handler that is past its timeout."""
 MAX_FRAMES = 12
 
 
@@ -45,14 +46,16 @@ class Watch:
         error: what is raised in a plain handler.
     """
 
-    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout) -> None:
+    def __init__(
+        self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout
+    ) -> None:
         self._timeouts = timeouts
         self.error = error
         self.seconds = seconds
         self.delivery = delivery
         self.text = f"the handler ran longer than its timeout of {seconds:g} s"
         self.due = math.inf
-        """When to look at the handler."""
+        """When to check the handler next."""
         self.stuck_at: float | None = None
         """When to report that it has not reacted."""
         self.fired = False
@@ -96,7 +99,7 @@ class Watch:
 
     def stack(self) -> str:
         """
-        The places in the code where the handler is, without values.
+        The handler's stack in one line, without the values of variables.
         """
         raise NotImplementedError
 
@@ -105,16 +108,20 @@ class ThreadWatch(Watch):
     """
     Raises JobTimeout in the thread of a handler, once, between two bytecodes.
 
-    Python raises such an exception with a delay. Without care it would come when the handler has returned and our own code runs, or in
-    the middle of a renewal. So it is only sent while the handler runs, the lock is free, and the thread is in no fragile code.
+    Python raises such an exception with a delay. Without care it would come when the handler has returned and our own
+    code runs, or in the middle of a renewal. So it is only sent while the handler runs, the lock is free, and the
+    thread is in no fragile code.
 
     If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches our own code.
     """
 
-    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout) -> None:
+    def __init__(
+        self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout
+    ) -> None:
         super().__init__(timeouts, seconds, delivery, error)
         self._thread = threading.get_ident()
-        # Reentrant: the exception may come when `with` has taken the lock and not begun its block. Then the lock is never released.
+        # Reentrant: the exception may come when `with` has taken the lock and not begun its block. Then the lock is
+        # never released.
         self._lock = threading.RLock()
         self._is_running = False
 
@@ -132,7 +139,8 @@ class ThreadWatch(Watch):
             except BaseException as error:
                 raised.append(error)
             self._finish()
-        except BaseException as late:  # raised in the lines above. There is no second one, so nothing interrupts what follows
+        except BaseException as late:
+            # The timeout arrived in the lines above. There is no second one, so nothing interrupts what follows.
             self._finish()
             if type(late) is not self.error or not (returned or raised):
                 raised[:] = [late]
@@ -141,7 +149,8 @@ class ThreadWatch(Watch):
             return returned[0]
         if type(raised[0]) is JobTimeout and not raised[0].args:
             raised[0].args = (self.text,)
-        raise raised.pop()  # and not from a variable: an exception that its own traceback refers to is not freed at once
+        # Not from a variable: an exception that its own traceback refers to is not freed at once.
+        raise raised.pop()
 
     def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
         """
@@ -166,7 +175,8 @@ class ThreadWatch(Watch):
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
             if self._is_running and (self.is_pending or not self.fired):
-                self.is_pending = must_wait = is_fragile(_frames_of_thread(self._thread))
+                must_wait = is_fragile(_frames_of_thread(self._thread))
+                self.is_pending = must_wait
                 if not must_wait:
                     _DropNotice.register(self._thread, self)
                     _set_async_exception(self._thread, self.error)
@@ -175,11 +185,11 @@ class ThreadWatch(Watch):
         return self.fired
 
     def stack(self) -> str:
-        return places(_frames_of_thread(self._thread))
+        return format_stack(_frames_of_thread(self._thread))
 
     def _finish(self) -> None:
         """
-        From here on nothing is sent, and what was sent has been raised.
+        Stop interruptions. When this returns, none is pending and no more are sent.
         """
         with self._lock:
             self._is_running = False
@@ -190,11 +200,13 @@ class ThreadWatch(Watch):
 
 class _DropNotice:
     """
-    A `sys.unraisablehook` that tells a watch when Python has dropped its JobTimeout. The hook before it gets all other errors.
+    A `sys.unraisablehook` that tells a watch when Python has dropped its JobTimeout.
+
+    The hook before it gets all other errors.
     """
 
     interrupted: ClassVar[dict[int, Watch]] = {}
-    """By thread."""
+    """The watches that have sent a timeout, by thread id."""
 
     def __init__(self) -> None:
         self._previous = sys.unraisablehook
@@ -206,7 +218,8 @@ class _DropNotice:
             sys.unraisablehook = cls()
 
     def __call__(self, unraisable: sys.UnraisableHookArgs) -> None:
-        if (watch := self.interrupted.get(threading.get_ident())) is not None and unraisable.exc_type is watch.error:
+        watch = self.interrupted.get(threading.get_ident())
+        if watch is not None and unraisable.exc_type is watch.error:
             watch.is_pending = True  # last: an exception that came in this hook would be lost too
         else:
             self._previous(unraisable)
@@ -214,7 +227,9 @@ class _DropNotice:
 
 class AsyncWatch(Watch):
     """
-    Cancels an async handler. The event loop does that. The thread that watches the clock only reports a handler that does not react.
+    Cancels an async handler.
+
+    The event loop does that. The thread that watches the clock only reports a handler that does not react.
     """
 
     async def run(self, work: Awaitable[T]) -> T:
@@ -252,8 +267,8 @@ class AsyncWatch(Watch):
     def stack(self) -> str:
         task = self._task
         if task is not None and task is asyncio.current_task(task.get_loop()):  # it blocks the loop
-            return places(_frames_of_thread(self._thread))
-        return places(reversed(list(_frames_of_coroutine(self._work))))
+            return format_stack(_frames_of_thread(self._thread))
+        return format_stack(reversed(list(_frames_of_coroutine(self._work))))
 
 
 class Timeouts:
@@ -296,7 +311,8 @@ class Timeouts:
         with self._guard:
             if self._thread is None:
                 thread = threading.Thread(target=self._work, name="sqlqueue-timeouts", daemon=True)
-                contextvars.Context().run(thread.start)  # it must not inherit the context of the job that needs it first
+                # The thread must not inherit the context of the job that needs it first.
+                contextvars.Context().run(thread.start)
                 self._thread = thread
 
     @untraced()
@@ -341,10 +357,11 @@ class _Flushed(BaseException):
 
 def _flush(thread: int) -> None:
     """
-    Let no exception be on its way to this thread. A thread has one place for such an exception: put another one there, and catch it.
+    Discard any asynchronous exception that is pending for this thread. A thread has one slot for such an exception, so
+    this overwrites it with another one and catches that.
 
-    To clear the place would be shorter. But Python 3.11 and 3.12 would go on looking for the exception at every call and every loop.
-    Once a debugger traces the thread, 3.11 would do so for ever.
+    Clearing the slot would be simpler, but Python 3.11 and 3.12 would keep checking for the exception at every call and
+    every loop. Once a debugger traces the thread, 3.11 would do so for ever.
     """
     try:
         while True:  # again, if the callback of a weak reference has swallowed it
@@ -359,7 +376,8 @@ def _set_async_exception(thread: int, kind: type[BaseException]) -> None:
 
 
 def _frames_of_thread(thread: int) -> Iterator[FrameType]:
-    # In Python 3.11, a garbage collection inside this call can deadlock the interpreter: https://github.com/python/cpython/issues/106883
+    # In Python 3.11, a garbage collection inside this call can deadlock the interpreter:
+    # https://github.com/python/cpython/issues/106883
     pauses_collector = sys.version_info < (3, 12) and gc.isenabled()
     if pauses_collector:
         gc.disable()
@@ -382,9 +400,12 @@ def _frames_of_coroutine(work: Any) -> Iterator[FrameType]:
         work = work.cr_await
 
 
-def places(frames: Iterable[FrameType]) -> str:
+def format_stack(frames: Iterable[FrameType]) -> str:
     """
-    The places of frames in the code, the innermost first.
+    Format the locations of stack frames in one line, the innermost first.
     """
-    places = [f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})" for frame in islice(frames, MAX_FRAMES)]
-    return " < ".join(places) or "an unknown place"
+    locations = []
+    for frame in islice(frames, MAX_FRAMES):
+        code = frame.f_code
+        locations.append(f"{code.co_qualname} ({code.co_filename}:{frame.f_lineno})")
+    return " < ".join(locations) or "an unknown place"

@@ -53,23 +53,30 @@ InSession: TypeAlias = Callable[[QueueDatabase, HandlerRun, SessionType, Work, C
 Runs a transactional handler: `run_in_session`, or another function in its place.
 """
 
-YIELD_EVERY, YIELD_SECONDS = 0.5, 0.11  # SQLite retries a busy lock every 0.1 s
+YIELD_EVERY = 0.5
+YIELD_SECONDS = 0.11  # SQLite retries a busy lock every 0.1 s
 ENDED_BY_HANDLER = "sqlqueue_ended_by_handler"
 """An attribute of a handler's session: whether the handler has committed or rolled back by itself."""
 
 
 def run_in_session(
-    database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete, *, open_session: Open = open_within_share
+    database: QueueDatabase,
+    run: HandlerRun,
+    kind: SessionType,
+    work: Work,
+    complete: Complete,
+    *,
+    open_session: Open = open_within_share,
 ) -> object:
     """
-    Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises when it is
-    rolled back.
+    Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises
+    when it is rolled back.
 
     Args:
         kind: what `work` takes: a Connection, or a session. It is of this class if the queue has no session_factory.
 
     Raises:
-        NotStarted: `work` did not run, or it is not known whether that of a chunk was committed.
+        NotStarted: `work` did not run, or it is not known whether a chunk's transaction was committed.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
@@ -78,18 +85,19 @@ def run_in_session(
     opened.commit_page = transaction.commit_page
     try:
         if run.held.lost and not is_locked:
-            raise NotStarted("its lease ended before there was one")
+            raise NotStarted("its lease ended before its transaction began")
         if run.held.delivery.expires_within(0):
-            raise NotStarted("its deadline passed before there was one")
+            raise NotStarted("its deadline passed before its transaction began")
         if run.held.is_withdrawn:
-            raise NotStarted("its queue was paused or its batch stopped before there was one")
+            raise NotStarted("its queue was paused or its batch stopped before its transaction began")
         if is_locked and run.members:
             lock_deliveries(connection, database.tables, [member.delivery for member in run.members[1:]])
         if run.connected is not None:
             run.connected.set()
         result = work(opened)
         complete(transaction.flush())
-        run.held.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
+        # This stays true after the COMMIT, so that a renewal that finds no row does not mark the job as lost.
+        run.held.has_lock = lambda: True
         run.held.is_committing = True
         run.host.report_state()
         transaction.commit()
@@ -114,16 +122,20 @@ def run_step_in_session(
     record: Callable[[sa.Connection, T], object],
 ) -> T:
     """
-    Run `work` and `record` its result in one transaction. Unlike that of a handler, it runs while the timeout may interrupt the thread.
+    Run `work` and `record` its result in one transaction. Unlike a handler's transaction, it begins and ends while the
+    timeout may interrupt the thread.
     """
-    begun: list[tuple[HandlerSession, _Transaction]] = []  # filled inside the shield, so that no interruption leaks the session
+    # Filled inside the shield, so that no interruption leaks the session.
+    begun: list[tuple[HandlerSession, _Transaction]] = []
 
     def begin() -> None:
-        opened, connection, is_locked = _begin(partial(run.host.open_session or open_within_share, database, kind), database, run)
+        open_session = run.host.open_session or open_within_share
+        opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
         begun.append((opened, _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)))
 
     def commit(connection: sa.Connection) -> None:
-        with database_of(connection.dialect).writing(connection), database_of(connection.dialect).avoiding_scans(connection):
+        dialect = database_of(connection.dialect)
+        with dialect.writing(connection), dialect.avoiding_scans(connection):
             record(connection, result)
         transaction.commit()
 
@@ -137,7 +149,8 @@ def run_step_in_session(
         return result
     except BaseException as error:
         for opened, transaction in begun:
-            if run.timed_out and not can_await() and run.host.test_connection is None:  # it may be in the middle of an exchange
+            # An interrupted thread may be in the middle of an exchange with the database.
+            if run.timed_out and not can_await() and run.host.test_connection is None:
                 with contextlib.suppress(Exception):
                     opened.sync.invalidate()
             opened.close()
@@ -155,7 +168,13 @@ class _Transaction:
     """
 
     def __init__(
-        self, tables: Tables, run: HandlerRun, session: Session | sa.Connection, connection: sa.Connection, *, is_locked: bool
+        self,
+        tables: Tables,
+        run: HandlerRun,
+        session: Session | sa.Connection,
+        connection: sa.Connection,
+        *,
+        is_locked: bool,
     ) -> None:
         self._tables = tables
         self._held = run.held
@@ -179,14 +198,17 @@ class _Transaction:
             session.flush()
         if session.get_transaction() is not self._transaction:
             if isinstance(session, Session) and not session.in_transaction() and not vars(session)[ENDED_BY_HANDLER]:
-                raise RuntimeError("the handler has closed its session, which has undone its work: the worker commits and closes it")
+                raise RuntimeError(
+                    "the handler has closed its session, which has undone its work: the worker commits and closes it"
+                )
             self._connection = _connection_of(session, self._tables)
         return self._connection
 
     def commit(self) -> None:
         try:
             self._session.commit()
-        except BaseException:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
+        except BaseException:
+            # A failed COMMIT may leave the transaction open, as SQLite's does when the database is busy.
             if not self._is_borrowed:
                 with contextlib.suppress(Exception):
                     self._connection.invalidate()
@@ -194,7 +216,8 @@ class _Transaction:
 
     def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
         is_same = self._session.get_transaction() is self._transaction
-        if self._session.in_nested_transaction() or (is_same and self._connection.get_nested_transaction() is not self._savepoint):
+        has_new_savepoint = is_same and self._connection.get_nested_transaction() is not self._savepoint
+        if self._session.in_nested_transaction() or has_new_savepoint:
             raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
         connection = self.flush()
         with database_of(connection.dialect).avoiding_scans(connection):
@@ -222,11 +245,13 @@ class _Transaction:
 
     def _begin_again(self) -> None:
         try:
-            self._adopt(connection := _connection_of(self._session, self._tables))
+            connection = _connection_of(self._session, self._tables)
+            self._adopt(connection)
             database_of(connection.dialect).guard(connection)
             if self._is_marked:
                 mark(connection, self._held.lease)
-            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, self._held.delivery.ctid):
+            ctid = self._held.delivery.ctid
+            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, ctid):
                 raise StaleDelivery("continue", self._held.delivery.id)
         except Exception as error:
             if is_temporary(error):
@@ -234,7 +259,8 @@ class _Transaction:
             raise
 
     def _adopt(self, connection: sa.Connection) -> None:
-        self._connection, self.on_server = connection, connection.get_transaction()
+        self._connection = connection
+        self.on_server = connection.get_transaction()
         self._savepoint = connection.get_nested_transaction()  # in a test's transaction
         self._transaction: object = self._session.get_transaction()
         if isinstance(self._session, Session):
@@ -246,10 +272,14 @@ def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transacti
     Record why a transaction was rolled back, if the handler is not to blame.
     """
     is_conflict = any(is_serialization_failure(link) for link in chain(error))
-    run.fault = Fault.FAILOVER if failover_during(transaction) else Fault.CONFLICT if is_conflict else None
+    if failover_during(transaction):
+        run.fault = Fault.FAILOVER
+    else:
+        run.fault = Fault.CONFLICT if is_conflict else None
     if run.fault is None and any(map(is_lock_timeout, chain(error))) and _may_follow_lost_run(run):
         run.fault = Fault.LOST_RUN
-    # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in another database.
+    # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in
+    # another database.
     if is_conflict or (isinstance(error, StaleDelivery) and len(run.members) <= 1):
         for job in run.members or [run.held]:
             job.learn(needs_lock=True)
@@ -275,14 +305,13 @@ def _note_end(session: Session) -> None:
         vars(session)[ENDED_BY_HANDLER] = True
 
 
-def was_committed(
-    store: Store | None, held: HeldJob, blocking_calls: BlockingCaller | None = None
-) -> bool | None:
+def was_committed(store: Store | None, held: HeldJob, blocking_calls: BlockingCaller | None = None) -> bool | None:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
 
-    While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is None. Then the error is settled
-    like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing if it was.
+    While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is None. Then
+    the error is settled like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing
+    if it was.
     """
     if store is None:
         return False
@@ -297,7 +326,8 @@ def _begin(
     open_session: Callable[[], HandlerSession], database: QueueDatabase, run: HandlerRun
 ) -> tuple[HandlerSession, sa.Connection, bool]:
     """
-    Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
+    Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is
+    locked.
 
     A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
     """
@@ -310,7 +340,8 @@ def _begin(
     try:
         opened = open_session()
         connection = _connection_of(opened.sync, tables)
-        if is_on_own_connection and database.session_factory is not None and database.likeness(connection) < Likeness.CHECKED:
+        may_lead_elsewhere = is_on_own_connection and database.session_factory is not None
+        if may_lead_elsewhere and database.likeness(connection) < Likeness.CHECKED:
             _check_destination(connection, database, run)
             opened.sync.rollback()  # or that read would have fixed the handler's snapshot
             connection = _connection_of(opened.sync, tables)
@@ -328,9 +359,9 @@ def _begin(
     except BaseException as error:
         if opened is not None:
             opened.close()
-        # A session that cannot be transactional is a fault of the set-up, which the job outlasts.
+        # A session that cannot be transactional is a configuration error, so the job keeps its attempts.
         if connection is None and is_on_own_connection and isinstance(error, NotTransactional):
-            log.error("%s", str(error))  # the line of the job would cut off the remedy
+            log.error("%s", str(error))  # the job's log line would cut off the remedy
             raise NotStarted("its session cannot be transactional") from error
         if is_temporary(error):
             raise NotStarted(str(getattr(error, "orig", None) or error)) from error
@@ -339,8 +370,8 @@ def _begin(
 
 def _check_destination(connection: sa.Connection, database: QueueDatabase, run: HandlerRun) -> None:
     """
-    Look for the job through an engine of `session_factory` that is new to the queue. Its URL cannot tell: it may be that of a pooler,
-    or go with other connect_args.
+    Check that a new engine of `session_factory` points to the queue's database, by looking for the job there. The URL
+    is no proof: it may be a pooler's, or be used with other connect_args.
 
     Raises:
         NotStarted: the job is not there.
@@ -358,4 +389,4 @@ def _connection_of(session: Session | sa.Connection, tables: Tables) -> sa.Conne
     try:
         return producer_connection(session, tables, "A transactional handler")
     except NotTransactional as error:
-        raise NotTransactional(f"what a transactional handler would write in will not do: {error}") from None
+        raise NotTransactional(f"the handler's session is not transactional: {error}") from None

@@ -41,7 +41,9 @@ MAX_CHILDREN = 10_000
 
 class Waits:
     """
-    `sleep`, `wait_for` and `join` of one run. The first call stores when the wait ends, and later runs keep to that time.
+    `sleep`, `wait_for` and `join` of one run.
+
+    The first call stores when the wait ends, and later runs keep to that time.
     """
 
     def __init__(self, run: HandlerRun, history: StepHistory, registry: Registry, pusher: Pusher) -> None:
@@ -62,18 +64,19 @@ class Waits:
                 self._end(partial(end_step, step=step._replace(state=DONE)))
 
     def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any:
-        def look(connection: sa.Connection, tables: Tables) -> Step:
+        def take_signal(connection: sa.Connection, tables: Tables) -> Step:
             state, value = signals.take_signal(connection, tables, key, job.id, gives_up=job.clock() >= ends)
             if state == signals.WAITING:
                 return step
-            return end_step(connection, tables, step._replace(state=DONE if state == signals.TAKEN else TIMED_OUT, result=value))
+            ended = step._replace(state=DONE if state == signals.TAKEN else TIMED_OUT, result=value)
+            return end_step(connection, tables, ended)
 
         job = self._run.delivery
         with self._history.running(key):
             step, ends = self._begin(Kind.SIGNAL, key, timeout)
             if step.state == WAITING:
                 with suppress(signals.KeyIsLocked):
-                    step = self._end(look)
+                    step = self._end(take_signal)
             if step.state == WAITING:
                 self._suspend(Suspension(Kind.SIGNAL, ends, key=key))
             if step.state == TIMED_OUT:
@@ -105,7 +108,9 @@ class Waits:
         A stored wait ignores `time`, which the handler may have computed anew.
         """
         if self._run.host.store is None:
-            raise NotConfigured("a job that waits needs the queue's tables, also in inline(): queue.metadata.create_all(engine)")
+            raise NotConfigured(
+                "a job that waits needs the queue's tables, also in inline(): queue.metadata.create_all(engine)"
+            )
         step = self._history.find(kind, name)
         since = self._history.read_at
         if step is None:
@@ -137,7 +142,8 @@ class Waits:
         return step
 
     def _end(self, operation: Operation[Step]) -> Step:
-        if (step := self._write(operation)).state != WAITING:
+        step = self._write(operation)
+        if step.state != WAITING:
             halt_if_stopping(self._run)
         return step
 
@@ -151,12 +157,13 @@ class Waits:
         """
         job = self._run.delivery
         children = self._checked_children(jobs)
-        written = list[Any]()
+        written: list[Any] = []
 
         def push(connection: sa.Connection, tables: Tables) -> Step:
             if not children:
                 return insert_step(connection, tables, job.id, step._replace(state=DONE))
-            written[:] = [self._pusher.write_prepared(connection, Batch(children, f"{BATCH_PREFIX}{step.name}"[:NAME_LENGTH]))]
+            batch = Batch(children, f"{BATCH_PREFIX}{step.name}"[:NAME_LENGTH])
+            written[:] = [self._pusher.write_prepared(connection, batch)]
             assert written[0].pushed is not None
             stored = insert_step(connection, tables, job.id, step._replace(batch=written[0].pushed.id))
             insert_children(connection, tables, stored, [child.name for child in children])
@@ -169,23 +176,30 @@ class Waits:
 
     def _checked_children(self, jobs: Sequence[Any]) -> tuple[BoundJob, ...]:
         job = self._run.delivery
-        order_keys = (*(job.lineage.order_keys if job.lineage else ()), *filter(None, [job.ordered_by]))
+        order_keys = job.lineage.order_keys if job.lineage else ()
+        if job.ordered_by:
+            order_keys = (*order_keys, job.ordered_by)
         if len(jobs) > MAX_CHILDREN:
             raise OptionError(f"a join can have {MAX_CHILDREN:,} children, not {len(jobs):,}: let children join others")
         for child in jobs:
             if not isinstance(checked_part(child, "a child"), BoundJob):
-                raise TypeError("a child is a bound job: in place of a chain or a batch, use a job that has steps itself")
+                raise TypeError("a child must be a bound job: in place of a chain or a batch, use a job with steps")
             if child.options.unique:
-                raise OptionError(f"unique: {child.name} is a child. If another job held its key, it would have no result")
+                raise OptionError(
+                    f"unique: {child.name} is a child, and cannot have a unique key: "
+                    "if another job held the key, the child would have no result"
+                )
             if stored_order(child.options.ordered_by) in order_keys:
-                raise OptionError(f"ordered_by: {child.name} has the key of a job that waits for it, so neither could go on")
+                raise OptionError(
+                    f"ordered_by: {child.name} has the key of a job that waits for it, so they would deadlock"
+                )
         inherited = CLOCK_OFFSET.entry(job.clock_offset) if job.clock_offset else {}
         headers = (CHILD.entry(Lineage(number, order_keys)) | inherited for number in range(1, len(jobs) + 1))
-        return tuple(map(with_headers, self._pusher.prepare_all(jobs), headers))  # type: ignore[arg-type]  # bound jobs
+        return tuple(map(with_headers, self._pusher.prepare_all(jobs), headers))  # type: ignore[arg-type]
 
     def _read_join(self, step: Step, connection: sa.Connection, tables: Tables) -> tuple[bool, Sequence[sa.Row[Any]]]:
         """
-        Whether all children have ended, and then their rows.
+        Read whether all children have ended, and only then their rows.
         """
         assert step.batch is not None
         is_over = not unfinished_batches(connection, tables, [step.batch])
@@ -198,8 +212,14 @@ class Waits:
             return end_step(connection, tables, step)
 
         unknown = "was deleted, or ended on a worker of an earlier release" if is_over else "had not ended"
-        failures = {index: child.error or f"{child.name} {unknown}" for index, child in enumerate(children) if child.state != DONE}
-        step = step._replace(state=DONE if not failures else FAILED if is_over else TIMED_OUT, error=json.dumps(failures))
+        failures = {}
+        for index, child in enumerate(children):
+            if child.state != DONE:
+                failures[index] = child.error or f"{child.name} {unknown}"
+        state = DONE
+        if failures:
+            state = FAILED if is_over else TIMED_OUT
+        step = step._replace(state=state, error=json.dumps(failures))
         if step.state != FAILED:
             return self._end(end)
         self._history.caught = end  # if the job fails instead, it can be retried after its children
@@ -208,9 +228,8 @@ class Waits:
     def _result(self, name: str, child: sa.Row[Any]) -> Any:
         if child.result is None:
             return None
-        return self._history.restore(
-            name, child.result, self._registry.find(child.name).signature if self._registry.knows(child.name) else None
-        )
+        signature = self._registry.find(child.name).signature if self._registry.knows(child.name) else None
+        return self._history.restore(name, child.result, signature)
 
 
 def _read_time(connection: sa.Connection, tables: Tables) -> datetime:

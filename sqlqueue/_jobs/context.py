@@ -22,7 +22,17 @@ from .outcomes import Release
 from .session_types import AsyncTransaction, Transaction
 from .steps import Child, StepFunction, StepRunner, WithoutQueue, check_step_name
 
-__all__ = ["CallNext", "JobContext", "Layer", "Middleware", "context_of", "current_job", "current_run", "make_current", "run_of"]
+__all__ = [
+    "CallNext",
+    "JobContext",
+    "Layer",
+    "Middleware",
+    "context_of",
+    "current_job",
+    "current_run",
+    "make_current",
+    "run_of",
+]
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -70,7 +80,9 @@ class JobContext:
         shard: str | None = None,
     ) -> None:
         """
-        Workers make contexts. A test can make one to call a handler with, also one that is `lost` or `stopping`, or has a `cursor`.
+        Workers make contexts.
+
+        A test can make one to call a handler with, also one that is `lost` or `stopping`, or has a `cursor`.
         """
         self.id = id
         self.name = name
@@ -88,12 +100,14 @@ class JobContext:
     @property
     def lost(self) -> bool:
         """
-        True while the lease is gone, or may be: stop, another worker may run the job. Unless it was cancelled it runs again, even if
-        the handler returns after it has seen this.
+        True while the lease is gone, or may be: stop, another worker may run the job.
+
+        Unless it was cancelled it runs again, even if the handler returns after it has seen this.
         """
         if self._job is None:
             return self._lost
-        if (current := _current.get()) is self or current is self._job:
+        current = _current.get()
+        if current is self or current is self._job:
             self._job.saw_lost = self._job.held.lost
         return self._job.held.lost
 
@@ -106,7 +120,7 @@ class JobContext:
     @property
     def lost_because(self) -> str | None:
         """
-        Why the lease is lost, for people. `"it was cancelled"` after a call of `queue.cancel`.
+        Why the lease is lost, as readable text. `"it was cancelled"` after a call of `queue.cancel`.
         """
         return None if self._job is None else self._job.held.lost_because
 
@@ -122,31 +136,34 @@ class JobContext:
         """
         The id of the batch that the job is a member of, for `queue.batches`. None if it is in none.
         """
-        return self._of_all("batch")
+        return self._shared_id("batch")
 
     @property
     def callback_of(self) -> int | None:
         """
         In a callback such as `on_success`, the id of its batch. Otherwise None.
         """
-        return self._of_all("callback_of")
+        return self._shared_id("callback_of")
 
     @property
     def failure_of(self) -> int | None:
         """
         In a job that `on_failure` has pushed, the id of the failed job, for `queue.failed.get`. Otherwise None.
         """
-        return self._of_all("failure_of")
+        return self._shared_id("failure_of")
 
-    def _of_all(self, name: str) -> int | None:
+    def _shared_id(self, name: str) -> int | None:
         """
-        A chunked handler that has no parameter for its context may still ask `current_job()`. The error makes the worker split the call.
+        The id that all jobs of this call share. They can differ if a chunked handler has no context parameter but
+        calls `current_job()`. The error then makes the worker split the call.
         """
         if self._job is None:
             return None
         ids: set[int | None] = {getattr(job.delivery, name) for job in self._job.members or [self._job.held]}
         if len(ids) > 1:
-            raise RuntimeError(f"the items of this call differ in context.{name}: give the chunked handler a JobContext parameter")
+            raise RuntimeError(
+                f"the items of this call differ in context.{name}: give the chunked handler a JobContext parameter"
+            )
         return ids.pop()
 
     @property
@@ -166,18 +183,21 @@ class JobContext:
     @property
     def cursor(self) -> Any:
         """
-        The value of the last `checkpoint`, of this run or an earlier one. None if there was none. Reading it sends no query.
+        The value of the last `checkpoint`, of this run or an earlier one. None if there was none. Reading it sends no
+        query.
         """
         stored = self._cursor if self._job is None else self._job.cursor
         return None if stored is None else read_value(stored, "cursor")
 
     def checkpoint(self, cursor: Any) -> None:
         """
-        Store how far the job has come, so that its next run can resume from `context.cursor`. In a transactional handler this commits the
-        writes so far together with the cursor, and begins a new transaction.
+        Store how far the job has come, so that its next run can resume from `context.cursor`.
 
-        It does not return if the worker is stopping: the job goes back to the queue without using an attempt. A job that was cancelled or
-        has lost its lease ends here too. In an async handler await `checkpoint_async`.
+        In a transactional handler this commits the writes so far together with the cursor, and begins a new
+        transaction.
+
+        It does not return if the worker is stopping: the job goes back to the queue without using an attempt. A job
+        that was cancelled or has lost its lease ends here too. In an async handler await `checkpoint_async`.
 
         Args:
             cursor: any value that an argument without annotation can be, of at most 16 KiB as JSON.
@@ -213,7 +233,9 @@ class JobContext:
     def _save(self, cursor: str) -> None:
         if (run := self._job) is not None:
             if run.members:
-                raise RuntimeError("a chunked handler cannot use checkpoints: its jobs may be in different chunks next time")
+                raise RuntimeError(
+                    "a chunked handler cannot use checkpoints: its jobs may be in different chunks next time"
+                )
             run.shielded(run.host.save_checkpoint)(run, cursor)
             return
         if not self._lost:
@@ -222,21 +244,26 @@ class JobContext:
             raise Release
 
     @overload
-    def step(self, name: str, function: Callable[Concatenate[JobContext, S, P], R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    def step(
+        self, name: str, function: Callable[Concatenate[JobContext, S, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
     @overload
     def step(self, name: str, function: Callable[Concatenate[S, P], R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
     @overload
-    def step(self, name: str, function: Callable[Concatenate[JobContext, P], R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    def step(
+        self, name: str, function: Callable[Concatenate[JobContext, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
     @overload
     def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """
         Call a function and store its result. When the job runs again, the step returns that result instead.
 
-        A function whose first parameter is a Session or Connection gets one. Its writes commit with the step's record, so they happen
-        exactly once. Any other function runs at least once. Its arguments are not stored.
+        A function whose first parameter is a Session or Connection gets one. Its writes commit with the step's record,
+        so they happen exactly once. Any other function runs at least once. Its arguments are not stored.
 
-        If the function raises and the handler goes on to another step or wait, the error is stored too, and raised again in later runs.
+        If the function raises and the handler goes on to another step or wait, the error is stored too, and raised
+        again in later runs.
 
         Args:
             name: identifies the step within the job. Up to 200 characters.
@@ -257,7 +284,12 @@ class JobContext:
 
     @overload
     async def step_async(
-        self, name: str, function: Callable[Concatenate[JobContext, A, P], Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+        self,
+        name: str,
+        function: Callable[Concatenate[JobContext, A, P], Awaitable[R]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
     ) -> R: ...
     @overload
     async def step_async(
@@ -265,25 +297,38 @@ class JobContext:
     ) -> R: ...
     @overload
     async def step_async(
-        self, name: str, function: Callable[Concatenate[JobContext, P], Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+        self,
+        name: str,
+        function: Callable[Concatenate[JobContext, P], Awaitable[R]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
     ) -> R: ...
     @overload
-    async def step_async(self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    async def step_async(
+        self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
     @overload
     async def step_async(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
     async def step_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """
-        `step` for async handlers. The function may take an AsyncSession or AsyncConnection. A plain one runs on the event loop.
+        `step` for async handlers.
+
+        The function may take an AsyncSession or AsyncConnection. A plain one runs on the event loop.
         """
         call = StepFunction(self, function, args, kwargs)
         if call.signature.session_type is not None and not call.signature.is_async:
-            raise TypeError("a step of an async handler cannot take a Session: make it an async def that takes an AsyncSession")
+            raise TypeError(
+                "a step of an async handler cannot take a Session: make it an async def that takes an AsyncSession"
+            )
         return await self._async_steps().step_async(check_step_name(name), call)
 
     def wait_for(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
-        Return the value of the signal with this key. Until `Queue.signal` has sent it, the job is suspended: the handler ends here, and
-        runs again from its top when the signal or the timeout comes.
+        Return the value of the signal with this key.
+
+        Until `Queue.signal` has sent it, the job is suspended: the handler ends here, and runs again from its top when
+        the signal or the timeout comes.
 
         Args:
             timeout: a duration or a date, as for `sleep`. Without it the job waits for ever. A signal that is already
@@ -326,7 +371,9 @@ class JobContext:
         """
         await self._off_the_loop(self._async_steps().sleep, check_step_name(name), duration)
 
-    def join(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None) -> list[Any]:
+    def join(
+        self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
+    ) -> list[Any]:
         """
         Push bound jobs once, as a batch, and suspend this job until all of them have ended.
 
@@ -346,7 +393,9 @@ class JobContext:
         """
         return self._steps("join").join(check_step_name(name), jobs, timeout)
 
-    async def join_async(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None) -> list[Any]:
+    async def join_async(
+        self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
+    ) -> list[Any]:
         """
         `join` for async handlers.
         """
@@ -357,14 +406,18 @@ class JobContext:
         if (run := self._job) is None:
             return WithoutQueue()
         if blocking_method is not None and run.is_async and _is_on_event_loop():
-            raise RuntimeError(f"context.{blocking_method}() would block the event loop: await context.{blocking_method}_async()")
+            raise RuntimeError(
+                f"context.{blocking_method}() would block the event loop: await context.{blocking_method}_async()"
+            )
         if run.step_source is None:
             raise RuntimeError("the run of this job has ended, so it cannot have more steps")
         return run.step_source.step_runner()
 
     def _async_steps(self) -> StepRunner:
         if self._job is not None and not self._job.is_async:
-            raise RuntimeError("this handler is not an async def: call step(), wait_for(), sleep() and join() without _async")
+            raise RuntimeError(
+                "this handler is not an async def: call step(), wait_for(), sleep() and join() without _async"
+            )
         return self._steps()
 
     async def _off_the_loop(self, wait: Callable[..., Any], *arguments: Any) -> Any:
@@ -372,10 +425,10 @@ class JobContext:
 
     def progress(self, done: float, total: float | None = None, note: str = "") -> None:
         """
-        Say how far a long job is, for `queue.get`, `sqlqueue jobs show` and the event `JobProgressed`.
+        Report the progress of a long job, for `queue.get`, `sqlqueue jobs show` and the event `JobProgressed`.
 
-        You can call this for every row: it writes nothing itself. The worker writes what was said last every few seconds, when it renews
-        leases.
+        You can call this for every row: it writes nothing itself. The worker writes the latest values every few
+        seconds, when it renews leases.
 
         Args:
             done: how much is done, in any unit.
@@ -385,14 +438,16 @@ class JobContext:
         Example:
             `context.progress(40, 100, "rows read")`
         """
-        said = Progress(_amount(done) or 0, None if total is None else _amount(total), " ".join(str(note).split())[:NOTE_LENGTH])
-        if self._job is not None and said != self._job.held.progress:
-            self._job.held.progress = said
+        short_note = " ".join(str(note).split())[:NOTE_LENGTH]
+        progress = Progress(_amount(done) or 0, None if total is None else _amount(total), short_note)
+        if self._job is not None and progress != self._job.held.progress:
+            self._job.held.progress = progress
             self._job.host.report_progress(self._job.held)
 
     def renew(self) -> bool:
         """
-        Extend the lease now, in addition to what the worker does by itself. Returns False if the job is not ours any more: then stop.
+        Extend the lease now, in addition to what the worker does by itself. Returns False if the job is not ours any
+        more: then stop.
 
         This waits for the database. In an async handler await `renew_async`.
         """
@@ -413,17 +468,22 @@ class JobContext:
 
 def _amount(value: Any) -> float | None:
     """
-    A number that JSON can carry, or None. Progress is written with the lease renewals, where an error would stop the worker.
+    A number that JSON can carry, or None.
+
+    Progress is written with the lease renewals, where an error would stop the worker.
     """
     try:
         number = float(value)
     except (OverflowError, TypeError, ValueError):
         return None
-    return value if type(value) is int else number if math.isfinite(number) else None
+    if type(value) is int:
+        return value
+    return number if math.isfinite(number) else None
 
 
 def _encode_cursor(cursor: Any) -> str:
-    if len(text := write_value(Serializer("cursor", Any).encode(cursor))) > MAX_CURSOR_BYTES:
+    text = write_value(Serializer("cursor", Any).encode(cursor))
+    if len(text) > MAX_CURSOR_BYTES:
         raise ArgumentError(f"cursor has {len(text)} bytes as JSON, and may have at most {MAX_CURSOR_BYTES}")
     return text
 
@@ -439,14 +499,18 @@ def _is_on_event_loop() -> bool:
 CallNext: TypeAlias = Callable[[], Any]
 Layer: TypeAlias = Callable[[JobContext, CallNext], Any]
 """
-Runs around a handler. `call_next()` runs the rest, once, and returns what the handler returned. In an `async def` it is awaited.
+Runs around a handler.
+
+`call_next()` runs the rest, once, and returns what the handler returned. In an `async def` it is awaited.
 """
 Middleware: TypeAlias = Layer | Callable[[JobContext], Iterator[None]]
 """
 A layer; or a generator function that yields once, where the handler runs.
 """
 
-_current: contextvars.ContextVar[JobContext | HandlerRun | None] = contextvars.ContextVar("sqlqueue_current_job", default=None)
+_current: contextvars.ContextVar[JobContext | HandlerRun | None] = contextvars.ContextVar(
+    "sqlqueue_current_job", default=None
+)
 
 
 def context_of(run: HandlerRun) -> JobContext:
@@ -472,7 +536,8 @@ def current_job() -> JobContext | None:
     """
     current = _current.get()
     if isinstance(current, HandlerRun):
-        _current.set(current := context_of(current))
+        current = context_of(current)
+        _current.set(current)
     return current
 
 
@@ -486,7 +551,8 @@ def current_run() -> HandlerRun | None:
 
 def run_of(context: JobContext) -> HandlerRun | None:
     """
-    Return the internal state of the run that a context belongs to. None if the job was called directly, without a worker.
+    Return the internal state of the run that a context belongs to. None if the job was called directly, without a
+    worker.
     """
     return context._job  # noqa: SLF001  # hidden from users, not from this module
 

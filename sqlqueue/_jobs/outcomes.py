@@ -35,11 +35,13 @@ __all__ = [
 
 class Release(Exception):
     """
-    Raise it (or return it) to put the job back on the queue without using an attempt. The writes of a transactional handler are
-    rolled back.
+    Raise it (or return it) to put the job back on the queue without using an attempt.
+
+    The writes of a transactional handler are rolled back.
 
     Args:
-        delay: seconds or a timedelta until the job is due again, or the value of a Retry-After header. A negative one means now.
+        delay: seconds or a timedelta until the job is due again, or the value of a Retry-After header. A negative one
+            means now.
     """
 
     def __init__(self, delay: float | timedelta | str = 0) -> None:
@@ -56,9 +58,9 @@ class Suspension(NamedTuple):
     ends: float
     """When it ends at the latest, by the clock of the delivery."""
     key: str | None = None
-    """That of a signal."""
+    """The key of the signal, if it waits for one."""
     batch: int | None = None
-    """That of a join."""
+    """The batch of the children, if it waits in a join."""
 
 
 class Suspended(Release):
@@ -75,8 +77,9 @@ class Suspended(Release):
 
 class Retry(Exception):
     """
-    Raise it (or return it) to end this attempt as failed, whatever `retry_on` says. After the last attempt the job fails. The writes of a
-    transactional handler are rolled back.
+    Raise it (or return it) to end this attempt as failed, whatever `retry_on` says.
+
+    After the last attempt the job fails. The writes of a transactional handler are rolled back.
 
     With `raise Retry(delay=60) from error`, or inside an `except` block, that error is the one that is recorded.
 
@@ -108,13 +111,15 @@ class Resent(Retry):
 
     def __init__(self, delay: float, rewrite: Rewrite) -> None:
         super().__init__()
-        self.delay, self.rewrite = delay, rewrite  # a countdown may be longer than a `Retry` can ask for
+        self.delay = delay  # a countdown may be longer than a `Retry` can ask for
+        self.rewrite = rewrite
 
 
 class Fail(Exception):
     """
-    Raise it (or return it) to move the job to the failed table now, even if it has attempts left. The writes of a transactional
-    handler are rolled back.
+    Raise it (or return it) to move the job to the failed table now, even if it has attempts left.
+
+    The writes of a transactional handler are rolled back.
     """
 
     def __init__(self, reason: str = "failed by its handler") -> None:
@@ -123,8 +128,9 @@ class Fail(Exception):
 
 class Discard(Exception):
     """
-    Raise it (or return it) to delete the job. It counts neither as done nor as failed. The writes of a transactional handler are
-    rolled back.
+    Raise it (or return it) to delete the job.
+
+    It counts neither as done nor as failed. The writes of a transactional handler are rolled back.
     """
 
 
@@ -185,7 +191,7 @@ SKIPPED = Outcome(Status.SKIPPED)
 
 def cause_of(error: BaseException) -> BaseException:
     """
-    The error that a `Retry` was raised for. Any other error itself.
+    Return the error that a `Retry` was raised for. Any other error is returned as it is.
     """
     if not issubclass(type(error), Retry):
         return error
@@ -201,9 +207,11 @@ def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
         return outcome
     text = "its deadline comes before the next attempt"
     if delivery.is_discarded_if_late:
-        return Outcome(Status.DISCARDED, note=text if outcome.failure is None else f"{text}: {one_line(outcome.failure.last_error)}")
+        note = text if outcome.failure is None else f"{text}: {one_line(outcome.failure.last_error)}"
+        return Outcome(Status.DISCARDED, note=note)
     if outcome.failure is None:
         last = f"; the last error was: {delivery.last_error}" if delivery.last_error else ""
-        return replace(outcome, status=Status.FAILED, failure=Failure(Reason.DEADLINE_EXCEEDED, None, text + last), note=text)
+        failure = Failure(Reason.DEADLINE_EXCEEDED, None, text + last)
+        return replace(outcome, status=Status.FAILED, failure=failure, note=text)
     late = replace(outcome.failure, reason=Reason.DEADLINE_EXCEEDED)
     return replace(outcome, status=Status.FAILED, failure=late, note=f"{text}: {one_line(late.last_error)}")

@@ -21,7 +21,16 @@ from ..errors import OptionError, RegistrationError
 from .backoff import MAX_DURATION
 from .signature import Signature, signature_of
 
-__all__ = ["Child", "Kind", "StepFunction", "StepRunner", "WaitTime", "WithoutQueue", "check_step_name", "check_wait_time"]
+__all__ = [
+    "Child",
+    "Kind",
+    "StepFunction",
+    "StepRunner",
+    "WaitTime",
+    "WithoutQueue",
+    "check_step_name",
+    "check_wait_time",
+]
 
 MAX_NAME_LENGTH = 200
 
@@ -43,7 +52,7 @@ class Kind(StrEnum):
 
 class Child(Protocol):
     """
-    A `BoundJob`, whose module imports that of the context.
+    Stands for `BoundJob`, which cannot be imported here without a cycle.
     """
 
     @property
@@ -61,7 +70,7 @@ def check_step_name(name: object, option: str = "name") -> str:
     """
     if not isinstance(name, str) or not 0 < len(name) <= MAX_NAME_LENGTH or not name.isprintable():
         raise OptionError(f"{option} must be a string of 1 to {MAX_NAME_LENGTH} printable characters")
-    return str.__str__(name)  # of a StrEnum, too
+    return str.__str__(name)  # a plain str, even for a StrEnum
 
 
 def check_wait_time(time: object, option: str) -> float | datetime:
@@ -98,6 +107,8 @@ class StepSignature(Signature):
 
     def forget_function(self) -> None:
         """
+        Resolve the return annotation and drop the function, so that a cached signature does not keep it alive.
+
         Raises:
             RegistrationError: its return annotation cannot be used.
         """
@@ -107,7 +118,8 @@ class StepSignature(Signature):
     def _arguments(self, parameters: list[inspect.Parameter]) -> list[inspect.Parameter]:
         for parameter in parameters:
             with suppress(Exception):  # an annotation that only type checkers can resolve
-                self.has_secrets |= any(Sensitive in (part, type(part)) for part in parts_of(self._evaluate(parameter), []))
+                parts = parts_of(self._evaluate(parameter), [])
+                self.has_secrets |= any(Sensitive in (part, type(part)) for part in parts)
         return []  # they are never stored, so they can be of any type
 
 
@@ -127,7 +139,8 @@ _known: defaultdict[object, WeakKeyDictionary[object, StepSignature]] = defaultd
 
 def _signature_of_step(function: Callable[..., Any], context_type: type) -> StepSignature:
     """
-    Read once for each function. The cache keeps no function or object alive, since a closure may hold the data of its run.
+    Return a step function's signature from a cache. The cache keeps no function or object alive, since a closure may
+    hold the data of its run.
     """
     plain = function.__func__ if inspect.ismethod(function) else function
     if not inspect.isfunction(plain):
@@ -146,9 +159,13 @@ class StepFunction:
     The function of a step with its arguments. Like a handler, it may take a context and a session first.
     """
 
-    def __init__(self, context: object, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    def __init__(
+        self, context: object, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> None:
         if not callable(function):
-            raise TypeError(f'a step takes a function and its arguments, as in step("bill", bill, 7), got {type(function).__name__}')
+            raise TypeError(
+                f'a step takes a function and its arguments, as in step("bill", bill, 7), got {type(function).__name__}'
+            )
         if isinstance(getattr(function, "signature", None), Signature):  # a job
             function = function.function  # type: ignore[attr-defined]
         self.signature: StepSignature = _signature_of_step(function, type(context))
@@ -202,4 +219,6 @@ class WithoutQueue:
         return call()
 
     def _refuse(self, what: str) -> NoReturn:
-        raise RuntimeError(f"{what} needs the queue, and this handler was called directly: push the job and call queue.drain()")
+        raise RuntimeError(
+            f"{what} needs the queue, and this handler was called directly: push the job and call queue.drain()"
+        )

@@ -35,13 +35,17 @@ class Store(Protocol):
 
     def write(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
         """
-        Run `operation(connection, tables)` in a transaction, again after a conflict. With `autocommit` its one statement may commit by itself.
+        Run `operation(connection, tables)` in a transaction, again after a conflict.
+
+        With `autocommit` its one statement may commit by itself.
         """
 
 
 class Host(Protocol):
     """
-    Where a handler runs: a worker, the child process of an isolated job, or the testing kit. The defaults are those of no database.
+    Where a handler runs: a worker, the child process of an isolated job, or the testing kit.
+
+    The defaults suit a host without a database.
     """
 
     store: Store | None = None
@@ -52,14 +56,14 @@ class Host(Protocol):
     worker: str | None = None
     """The name of a real worker. The sessions of its jobs are marked with it."""
     pid: int | None = None
-    """Of the process in which it runs handlers."""
+    """The id of the process in which it runs handlers."""
     is_stopping: bool = False
     is_child: bool = False
     """Its process may be killed in the middle of a run."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let every job pass, as in `queue.inline()`."""
     test_connection: Any = None
-    """That of `queue.drain(connection)`. Its transaction belongs to the test."""
+    """The connection given to `queue.drain(connection)`. Its transaction belongs to the test."""
     open_session: Callable[[Any, Any], Any] | None = None
     """Opens the session of a step, if not in the usual way."""
 

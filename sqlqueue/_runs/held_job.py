@@ -42,7 +42,8 @@ class HeldJob:
     """
     A job that this process holds, from its claim until its outcome is written. Times are by the clock of its delivery.
 
-    It is waiting until it has `started`, running until it has an `outcome`, and then ended. While waiting or running it can be `lost`.
+    It is waiting until it has `started`, running until it has an `outcome`, and then ended. While waiting or running it
+    can be `lost`.
     """
 
     delivery: Delivery
@@ -73,12 +74,18 @@ class HeldJob:
     # Written by the handler's run.
     report: RunReport = NO_REPORT
     has_begun: bool = False
-    """Its handler has been called. A job that has `started` may still wait for middleware, the event loop or a connection."""
+    """
+    Its handler has been called. A job that has `started` may still wait for middleware, the event loop or a connection.
+    """
     progress: Progress | None = None
     has_slot: bool = False
     """It holds a slot of a concurrency limit, as long as its lease has never ended."""
     has_lock: Callable[[], bool] = lambda: False
-    """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
+    """
+    Whether the handler's own transaction has locked the job's row.
+
+    Then nobody else can take it, whatever the lease says.
+    """
     is_committing: bool = False
     """The transaction that completes it has reached its COMMIT."""
     interrupt: Callable[[], object] = lambda: None
@@ -111,7 +118,9 @@ class HeldJob:
         """
         delivery = self.delivery
         has_expired = delivery.expires is not None and delivery.expires_within(0)
-        return not (self.lost or self.is_withdrawn or has_expired or delivery.clock() > self.confirmed + delivery.lease_seconds)
+        if self.lost or self.is_withdrawn or has_expired:
+            return False
+        return delivery.clock() <= self.confirmed + delivery.lease_seconds
 
     @property
     def findings(self) -> Findings:
@@ -121,7 +130,8 @@ class HeldJob:
         """
         Set fields of the report.
         """
-        self.report = report = self.report._replace(**changes)
+        report = self.report._replace(**changes)
+        self.report = report
         if report.attempt or report.freed_key or report.limits or report.ctid:
             self.delivery = report.applied_to(self.delivery)
 
@@ -148,7 +158,8 @@ class HeldJob:
         """
         stays_lost = self.has_slot or self.delivery.lead is not None  # its row alone does not keep other jobs out
         if stays_lost and asked > self.confirmed + self.delivery.lease_seconds:
-            self.mark_lost(f"its lease had ended, and another job may have taken its {'slot of a limit' if self.has_slot else 'turn'}")
+            taken = "slot of a limit" if self.has_slot else "turn"
+            self.mark_lost(f"its lease had ended, and another job may have taken its {taken}")
         self.confirmed = asked
         if self.lost and self.outcome is None and not stays_lost and self.lost_because != CANCELLED:
             self.lost = False

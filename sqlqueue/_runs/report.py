@@ -15,7 +15,9 @@ __all__ = ["NO_REPORT", "RunReport"]
 
 class RunReport(NamedTuple):
     """
-    The settlement reads it, and the child process of an isolated job sends it back whole. Most jobs share `NO_REPORT`.
+    The facts about a run that its settlement needs. An isolated job's process sends them back whole.
+
+    Most jobs share `NO_REPORT`.
     """
 
     # What the run has already written to the database, so that the delivery is out of date.

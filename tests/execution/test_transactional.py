@@ -282,7 +282,7 @@ def test_a_factory_may_make_a_scoped_session_and_nothing_that_is_no_session(
     counts = run(queue, write_once, factory=lambda: scoped_session(sessionmaker(engine)) if good else made())
     assert counts == {"done" if good else "retrying": 1}
     assert effects() == (["written"] if good else [])
-    assert good or "TypeError: session_factory: it has to make a Session, got object" in jobs(observer, queue)[0]["last_error"]
+    assert good or "TypeError: session_factory must return a Session, got object" in jobs(observer, queue)[0]["last_error"]
 
 
 def test_the_annotation_decides(queue: Queue) -> None:
@@ -383,7 +383,7 @@ def test_a_session_in_autocommit_is_refused_and_writes_nothing(
     queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert run(queue, write_once, kind=kind, factory=at(engine, "AUTOCOMMIT")) == {"retrying": 1}
-    assert "what a transactional handler would write in will not do" in caplog.text
+    assert "the handler's session is not transactional" in caplog.text
     assert jobs(observer, queue)[0]["attempts"] == 0
     assert effects() == []
 
