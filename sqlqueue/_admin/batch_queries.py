@@ -1,5 +1,5 @@
 """
-Reading how far batches are.
+Queries for the progress of batches.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MAX_FAILED_IDS = 1000
 @dataclass(frozen=True, slots=True)
 class BatchInfo:
     """
-    How far a batch is.
+    A batch and its progress.
     """
 
     id: int
@@ -66,27 +66,38 @@ def get_batch(connection: sa.Connection, tables: Tables, id: int) -> BatchInfo |
     return found[0] if found else None
 
 
-def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnElement[bool], limit: int) -> list[BatchInfo]:
+def list_batches(
+    connection: sa.Connection, tables: Tables, *where: sa.ColumnElement[bool], limit: int
+) -> list[BatchInfo]:
     """
-    The newest first.
+    List batches, the newest first.
     """
     batches = tables.batches.c
     changes = tables.batch_changes.c
     failed = tables.failed.c
     # In the same statement as the batch: a fold between two statements would make the changes vanish from the counts.
     unfolded = (
-        sa.select(sa.func.coalesce(sa.func.sum(changes[name]), 0)).where(changes.batch_id == batches.id).label(f"more_{name}")
+        sa.select(sa.func.coalesce(sa.func.sum(changes[name]), 0))
+        .where(changes.batch_id == batches.id)
+        .label(f"more_{name}")
         for name in Change._fields
     )
     own = batches[("id", "name", "created_at", "finished_at", "cancelled_at", "succeeded_at", *Change._fields)]
     found = []
-    for row in connection.execute(sa.select(*own, *unfolded).where(*where).order_by(batches.id.desc()).limit(limit)).all():
+    newest = sa.select(*own, *unfolded).where(*where).order_by(batches.id.desc()).limit(limit)
+    for row in connection.execute(newest).all():
         counts = {name: getattr(row, name) + int(getattr(row, f"more_{name}")) for name in Change._fields}
         query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MAX_FAILED_IDS)
         ids = connection.scalars(query).all() if counts["failed"] else ()
-        flags = {"cancelled": row.cancelled_at is not None, "succeeded": row.succeeded_at is not None}
-        finished_at = None if counts["pending"] else row.finished_at
-        found.append(
-            BatchInfo(row.id, row.name, failed_ids=tuple(ids), created_at=row.created_at, finished_at=finished_at, **counts, **flags)
+        info = BatchInfo(
+            row.id,
+            row.name,
+            failed_ids=tuple(ids),
+            created_at=row.created_at,
+            finished_at=None if counts["pending"] else row.finished_at,
+            cancelled=row.cancelled_at is not None,
+            succeeded=row.succeeded_at is not None,
+            **counts,
         )
+        found.append(info)
     return found

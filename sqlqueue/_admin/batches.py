@@ -1,5 +1,5 @@
 """
-`queue.batches`: how far batches are, and changing them while they run.
+`queue.batches`: read the progress of batches, and change them while they run.
 """
 
 from __future__ import annotations
@@ -62,9 +62,10 @@ class Batches:
 
     def results(self, id: int | None, /, *, name: str | None = None) -> Iterator[Any]:
         """
-        Stream what the jobs of a batch have returned so far: its own in the order of their ids, then those of the batches in it.
+        Stream the results of a batch so far: first its own jobs' in id order, then those of nested batches.
 
-        The jobs need `keep`. Every link of a chained member counts. Failed, discarded and skipped jobs have no result and are left out.
+        The jobs need `keep`. Every link of a chained member counts. Failed, discarded and skipped jobs have no result
+        and are left out.
 
         Args:
             name: only the results of jobs with this name, for example the last link of each chain.
@@ -99,7 +100,9 @@ class Batches:
         members = batch(jobs).members
         running = current_job()
         if running is None or id is None or running.batch != id or self._pusher.shard not in (None, running.shard):
-            raise OptionError(f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}")
+            raise OptionError(
+                f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}"
+            )
         return self._pusher.routed(session, "add", [running.shard]).push_workflows(session, members, id).count
 
     async def add_async(self, session: AnyAsyncSession, id: int | None, jobs: Iterable[Workflow], /) -> int:
@@ -110,10 +113,10 @@ class Batches:
 
     def cancel(self, id: int) -> bool:
         """
-        Start no more members of a batch, nor of the batches in it. Running ones go on, and the others are skipped when a worker comes to
-        them. Returns False if the batch has finished or is cancelled already.
+        Cancel a batch and its nested batches. Returns False if it has finished or is already cancelled.
 
-        `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.
+        Running members are not interrupted, and the others are skipped when a worker reaches them. `on_finish` is
+        pushed when none is left. `on_success` and the chain's links after the batch are not.
         """
         return self._database.write(lambda connection: cancel_batch(connection, self._database.tables, check_id(id)))
 

@@ -1,5 +1,5 @@
 """
-Steering all workers through the database.
+Controlling all workers through the database.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 class Controls:
     """
-    Pauses queues, lets workers start anew, and cancels jobs.
+    Pauses queues, restarts workers, and cancels jobs.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, follow_up: Callable[[FollowUp], object]) -> None:
@@ -68,7 +68,7 @@ class Controls:
         deleted = 0
         above = 0
         tables = self._database.tables
-        # Not what is pushed meanwhile, such as the callback of a batch that this ends.
+        # Exclude jobs that are pushed meanwhile, such as the callback of a batch that this ends.
         last = self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(tables.jobs.c.id)))) or 0
         while ids := self._database.read(partial(_waiting_ids, tables=tables, queue=queue, above=above, last=last)):
             deleted += self._transition(partial(clear_jobs, queue=queue, ids=ids))
@@ -78,7 +78,8 @@ class Controls:
     def _transition(self, change: Callable[[Transition], T]) -> T:
         def write(connection: sa.Connection) -> tuple[T, FollowUp]:
             transition = Transition(connection, self._database.tables, self._registry)
-            return change(transition), transition.finish()
+            result = change(transition)
+            return result, transition.finish()
 
         result, work = self._database.write(write)
         self._follow_up(work)
@@ -86,14 +87,14 @@ class Controls:
 
     def run_now(self, id: int) -> bool:
         """
-        Let a job be due now that waits for its time. Returns False if there is none.
+        Make a delayed or retrying job due now. Returns False if there is none.
         """
         return self._database.write(lambda connection: make_due(connection, self._database.tables, check_id(id)))
 
 
 def _waiting_ids(connection: sa.Connection, tables: Tables, queue: str, above: int, last: int) -> Sequence[int]:
     """
-    Without locks: on the way to a queue's jobs there may be everybody else's.
+    The next page of a queue's unclaimed ids. It takes no locks, because the scan passes the jobs of other queues.
     """
     jobs = tables.jobs.c
     query = sa.select(jobs.id).where(jobs.queue == queue, jobs.id > above, jobs.id <= last, ~has_lease(tables.jobs))

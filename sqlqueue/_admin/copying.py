@@ -35,21 +35,26 @@ OWN_CONTROLS = ("schema_version", MARK, RESTART, LAST_BATCH_ID)
 Columns = Sequence[sa.Column[Any]]
 
 
-def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tell: Callable[[int, int], object]) -> dict[str, int]:
+def copy_queue(
+    source: QueueDatabase, target: QueueDatabase, tables: Tables, on_progress: Callable[[int, int], object]
+) -> dict[str, int]:
     """
     Copy everything but the list of workers. Returns how many rows of each table the target has then.
 
-    Each group of rows is one transaction, in the order of the keys. So after an interruption the next call goes on where this one was.
+    Each group of rows is one transaction, in key order, so the next call resumes an interrupted copy.
 
     Args:
-        tell: called with how many rows are copied, and how many there are.
+        on_progress: called with the number of rows copied so far, and the total.
 
     Raises:
-        SqlQueueError: a worker uses one of the databases, the target has jobs of its own or older tables, or the copy is complete already.
+        SqlQueueError: a worker uses one of the databases, the target has jobs of its own or older tables, or the copy
+            is complete already.
     """
     for database, role in ((source, "source"), (target, "target")):
         if any(worker.alive for worker in database.read(lambda connection: list_workers(connection, tables))):
-            raise SqlQueueError(f"a worker uses the {role}: stop all workers first, and wait a minute if one was killed")
+            raise SqlQueueError(
+                f"a worker uses the {role}: stop all workers first, and wait a minute if one was killed"
+            )
     copied = source.read(lambda connection: _data_columns(connection, tables))
     if tables.finished in copied:
         target.read(lambda connection: require_v2(connection, tables, "the target"))
@@ -57,7 +62,8 @@ def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tel
         target.read(lambda connection: require_v3(connection, tables, "the target"))
     if tables.steps in copied:
         target.read(lambda connection: require_v4(connection, tables, "the target"))
-    target.write(lambda connection: _begin(connection, tables, hashlib.sha256(str(source.engine.url).encode()).hexdigest()))
+    source_id = hashlib.sha256(str(source.engine.url).encode()).hexdigest()
+    target.write(lambda connection: _begin(connection, tables, source_id))
     wanted = {table: source.read(partial(_count, table=table)) for table in copied}
     done = 0
     for table, columns in copied.items():
@@ -66,8 +72,9 @@ def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tel
         while rows := source.read(partial(_read_group, columns=columns, after=last)):
             done += target.write(partial(_insert, table=table, rows=rows))
             last = rows[-1][_key(table).name]
-            tell(done, sum(wanted.values()))
-        if (count := target.read(partial(_count, table=table))) != wanted[table]:
+            on_progress(done, sum(wanted.values()))
+        count = target.read(partial(_count, table=table))
+        if count != wanted[table]:
             there = f"{wanted[table]} rows in the source and {count} in the target"
             raise SqlQueueError(f"{table.name} has {there}: somebody has used one of them meanwhile")
     query = sa.select(tables.controls).where(tables.controls.c.name.not_in(OWN_CONTROLS))
@@ -85,22 +92,26 @@ def _data_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table, C
 def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
     mark = list_controls(connection, tables).get(MARK)
     if mark == COMPLETE:
-        raise SqlQueueError("a queue was copied to the target already: its jobs may have run there, and would run again")
+        raise SqlQueueError(
+            "a queue was copied to the target already: its jobs may have run there, and would run again"
+        )
     if mark == source:
         return
     used = {table for table in _data_columns(connection, tables) if _count(connection, table)}
     if used - {tables.history, tables.job_stats}:
-        raise SqlQueueError("the target has jobs of its own: only an empty queue can take those of another one")
+        raise SqlQueueError("the target has jobs of its own: you can only copy into an empty queue")
     for table in used:  # the statistics of a trial run
         connection.execute(sa.delete(table))
     set_control(connection, tables, MARK, source)
 
 
-def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.RowMapping], last_ids: Mapping[sa.Table, int]) -> None:
+def _finish(
+    connection: sa.Connection, tables: Tables, controls: Sequence[sa.RowMapping], last_ids: Mapping[sa.Table, int]
+) -> None:
     _insert(connection, tables.controls, controls)
-    names = tables.prefix, connection.schema_for_object(tables.jobs)
-    restore_rows(connection, *names)
-    drop_journal(connection.execute, *names)
+    schema = connection.schema_for_object(tables.jobs)
+    restore_rows(connection, tables.prefix, schema)
+    drop_journal(connection.execute, tables.prefix, schema)
     for table, id in last_ids.items():
         database_of(connection.dialect).raise_id_counter(connection, table, id, last_id(connection, table))
     highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
@@ -111,11 +122,17 @@ def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.Row
 
 def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
     """
-    The highest id that each table has used. References count, too: an earlier copy or release may have left a counter too low.
+    The highest id that each table has used.
+
+    References count, too: an earlier copy or release may have left a counter too low.
     """
     existing = existing_columns(connection, tables)
     found = {table: last_id(connection, table) for table in existing if table.autoincrement_column is not None}
-    unindexed = (tables.jobs, tables.keys.c.job_id), (tables.jobs, tables.signals.c.job_id), (tables.batches, tables.steps.c.batch_id)
+    unindexed = (
+        (tables.jobs, tables.keys.c.job_id),
+        (tables.jobs, tables.signals.c.job_id),
+        (tables.batches, tables.steps.c.batch_id),
+    )
     references = [(table, highest(connection, column)) for table, column in unindexed if column.table in existing]
     for table, id in (*highest_references(connection, tables).items(), *references):
         found[table] = max(found[table], id)
@@ -125,10 +142,13 @@ def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
 
 def _progress(connection: sa.Connection, table: sa.Table) -> tuple[Any, int]:
     """
-    The key after which to go on, and how many rows are there. Tables with string keys start over, as each database sorts them differently.
+    The key after which to resume, and the number of rows already copied.
+
+    Tables with string keys start over, as each database sorts them differently.
     """
     key = _key(table)
-    return connection.scalar(sa.select(sa.func.max(key))) if isinstance(key.type, sa.Integer) else None, _count(connection, table)
+    last = connection.scalar(sa.select(sa.func.max(key))) if isinstance(key.type, sa.Integer) else None
+    return last, _count(connection, table)
 
 
 def _read_group(connection: sa.Connection, columns: Columns, after: Any) -> Sequence[sa.RowMapping]:
@@ -138,7 +158,7 @@ def _read_group(connection: sa.Connection, columns: Columns, after: Any) -> Sequ
     key = _key(columns[0].table)
     lengths = [sa.func.coalesce(sa.func.length(column), 0) for column in columns if isinstance(column.type, sa.Text)]
     query = sa.select(*columns).where(sa.true() if after is None else key > after).order_by(key)
-    # Few first: measuring a thousand large rows for each group would read the table hundreds of times.
+    # Start small: measuring a thousand large rows for each group would read the table hundreds of times.
     for limit in (10, 100, MAX_ROWS):
         sizes = connection.execute(query.with_only_columns(key, *lengths).limit(limit)).all()
         fitting = sum(total <= MAX_BYTES for total in accumulate(sum(row[1:]) for row in sizes))

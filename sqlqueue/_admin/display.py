@@ -17,7 +17,7 @@ from .states import FINISHED
 from .step_queries import StepInfo
 
 __all__ = [
-    "Step",
+    "TimelineEntry",
     "describe_wait",
     "format_age",
     "format_arguments",
@@ -33,7 +33,7 @@ MAX_ARGUMENTS_LENGTH = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class TimelineEntry:
     """
     One entry in the timeline of a job.
     """
@@ -46,40 +46,43 @@ class Step:
     batch: int | None = None
 
 
-def timeline(job: JobRecord) -> Iterator[Step]:
+def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
     """
     What has happened to a job, oldest first.
     """
-    yield Step(job.created_at, "pushed")
+    yield TimelineEntry(job.created_at, "pushed")
     previous = 0
     events: list[AttemptError | StepInfo] = [*job.errors, *job.steps]
     for event in sorted(events, key=_time_of) if job.steps else events:
         if isinstance(event, StepInfo):
             yield _step_entry(event, job)
-            previous = 0 if (event.kind, event.state) == (Kind.STEP, "done") else previous  # it has given the attempts back
+            if event.kind == Kind.STEP and event.state == "done":
+                previous = 0  # a completed step resets the attempts
             continue
         if event.attempt <= previous:
-            yield Step(None, "retried from the failed jobs")
+            yield TimelineEntry(None, "retried from the failed jobs")
         yield from _unrecorded(previous + 1, event.attempt - 1)
-        yield Step(event.failed_at, f"attempt {event.attempt} failed", "retrying", event.worker, event.error)
+        yield TimelineEntry(event.failed_at, f"attempt {event.attempt} failed", "retrying", event.worker, event.error)
         previous = event.attempt
     is_last_recorded = bool(job.errors) and previous == job.attempts
     if job.has_checkpoint and job.state not in FINISHED:
-        yield Step(None, "has saved a checkpoint, from which it resumes", "done")
+        yield TimelineEntry(None, "has saved a checkpoint, from which it resumes", "done")
     if job.finished_at is None and job.state != "running":
         if job.last_error and not is_last_recorded and job.attempts:
-            yield Step(None, "an earlier attempt failed", "retrying", error=str(job.last_error))
+            yield TimelineEntry(None, "an earlier attempt failed", "retrying", error=str(job.last_error))
         return
     if isinstance(job.attempts, int):  # damaged rows hold anything
         yield from _unrecorded(previous + 1, job.attempts - 1)
     if job.state == "running":
-        yield Step(job.started_at, f"attempt {job.attempts} is running", job.state, job.worker)
+        yield TimelineEntry(job.started_at, f"attempt {job.attempts} is running", job.state, job.worker)
     elif job.state == "failed":
-        is_told = is_last_recorded and job.errors[-1].error == job.last_error
-        yield Step(job.finished_at, f"failed permanently ({job.reason})", job.state, error=None if is_told else job.last_error)
+        is_already_shown = is_last_recorded and job.errors[-1].error == job.last_error
+        error = None if is_already_shown else job.last_error
+        yield TimelineEntry(job.finished_at, f"failed permanently ({job.reason})", job.state, error=error)
     else:
         took = "" if job.seconds is None else f" in {format_duration(job.seconds)}"
-        yield Step(job.finished_at, f"attempt {job.attempts} done{took}" if job.state == "done" else job.state, job.state, job.worker)
+        title = f"attempt {job.attempts} done{took}" if job.state == "done" else job.state
+        yield TimelineEntry(job.finished_at, title, job.state, job.worker)
 
 
 def describe_wait(step: StepInfo) -> str:
@@ -93,26 +96,30 @@ def describe_wait(step: StepInfo) -> str:
 
 
 def _subject(step: StepInfo) -> str:
-    return {Kind.SIGNAL.value: "the signal", Kind.JOIN.value: "the children of"}.get(step.kind, f"the {step.kind}") + f" «{step.name}»"
+    noun = "children of" if step.kind == Kind.JOIN else step.kind
+    return f"the {noun} «{step.name}»"
 
 
 def _time_of(event: AttemptError | StepInfo) -> datetime:
     return (event.ended_at or event.started_at) if isinstance(event, StepInfo) else event.failed_at
 
 
-def _step_entry(step: StepInfo, job: JobRecord) -> Step:
+def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     if step.ended_at is None:
         title = describe_wait(step) if job.finished_at is None else f"was waiting for {_subject(step)}"
-        return Step(step.started_at, title, "running" if job.finished_at is None else "", batch=step.batch)
+        return TimelineEntry(step.started_at, title, "running" if job.finished_at is None else "", batch=step.batch)
     took = format_duration(max((step.ended_at - step.started_at).total_seconds(), 0.0))
-    ending = {"failed": "failed", "timed_out": "timed out"}.get(step.state, "came" if step.kind == Kind.SIGNAL else "ended")
+    success = "came" if step.kind == Kind.SIGNAL else "ended"
+    ending = {"failed": "failed", "timed_out": "timed out"}.get(step.state, success)
     state = "done" if step.state == "done" else "retrying"
-    return Step(step.ended_at, f"{_subject(step)} {ending} after {took}", state, error=step.error, batch=step.batch)
+    title = f"{_subject(step)} {ending} after {took}"
+    return TimelineEntry(step.ended_at, title, state, error=step.error, batch=step.batch)
 
 
-def _unrecorded(first: int, last: int) -> Iterator[Step]:
+def _unrecorded(first: int, last: int) -> Iterator[TimelineEntry]:
     if first <= last:
-        yield Step(None, f"no record of attempt {first}" if first == last else f"no record of attempts {first} to {last}")
+        attempts = f"attempt {first}" if first == last else f"attempts {first} to {last}"
+        yield TimelineEntry(None, f"no record of {attempts}")
 
 
 def timestamp_of(job: JobRecord) -> datetime:
@@ -124,15 +131,16 @@ def timestamp_of(job: JobRecord) -> datetime:
 
 def format_relative(job: JobRecord, now: datetime) -> str:
     """
-    That time as seen from now: 5 min ago, in 2 h, started 40 s ago.
+    Format `timestamp_of` relative to now: 5 min ago, in 2 h, started 40 s ago.
     """
     at: object = timestamp_of(job)
     if not isinstance(at, datetime):  # damaged rows hold anything
         return "-"
     seconds = (now - at).total_seconds()
     age = format_age(abs(seconds))
-    verb = "" if job.state != "running" else "due " if job.started_at is None else "started "
-    return f"{verb}{age} ago" if seconds >= 0 or job.finished_at or verb else f"in {age}"
+    if job.state == "running":
+        return f"due {age} ago" if job.started_at is None else f"started {age} ago"
+    return f"{age} ago" if seconds >= 0 or job.finished_at else f"in {age}"
 
 
 def format_age(seconds: float) -> str:
@@ -156,19 +164,22 @@ def format_arguments(arguments: Mapping[str, JSON] | None) -> str:
     """
     One short line, in the form that a search accepts: order_id=7 city="Oslo".
     """
-    text = " ".join(f"{name}={json.dumps(value, ensure_ascii=False, separators=(',', ':'))}" for name, value in (arguments or {}).items())
+    encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+    text = " ".join(f"{name}={encoder.encode(value)}" for name, value in (arguments or {}).items())
     return text if len(text) <= MAX_ARGUMENTS_LENGTH else f"{text[:MAX_ARGUMENTS_LENGTH]}…"
 
 
 def format_duration(seconds: float | None) -> str:
     """
-    To about two digits: 40 ms, 1.5 s, 12 min.
+    Format a duration to about two digits: 40 ms, 1.5 s, 12 min.
     """
     if seconds is None:
         return "-"
     for size, unit in ((86_400, "d"), (3600, "h"), (60, "min"), (1, "s"), (0.001, "ms")):
-        if (count := seconds / size) >= 1:
-            return f"{count:.{int(count < 9.95)}f} {unit}"
+        count = seconds / size
+        if count >= 1:
+            decimals = 1 if count < 9.95 else 0
+            return f"{count:.{decimals}f} {unit}"
     return "<1 ms"
 
 

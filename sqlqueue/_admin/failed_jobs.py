@@ -19,8 +19,17 @@ from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
-from . import failed_queries as driver
-from .failed_queries import FailedGroup, FailedJob
+from .failed_queries import (
+    Conditions,
+    FailedGroup,
+    FailedJob,
+    cancelled_among,
+    count_failed,
+    get_failed,
+    group_failed,
+    list_failed,
+    select_failed,
+)
 from .search import MAX_ID, JobFilter
 
 __all__ = ["FailedFilters", "FailedJobs"]
@@ -31,7 +40,7 @@ MIN_RATE = 1 / (366 * 86_400)  # far below it, time.sleep overflows
 
 class FailedFilters(TypedDict, total=False):
     """
-    Which failed jobs: those for which all that is given is true.
+    Filters for failed jobs. A job must match all that are given.
     """
 
     queue: str | None
@@ -52,9 +61,10 @@ class FailedJobs:
     """
     Read, retry and forget failed jobs.
 
-    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and `fair_by`. A job is found
-    if all that are given fit. The times are datetimes with a time zone. `error` is a part of the error's class or message, and
-    `error_class` the whole class. An `id` is the one that the push returned. Methods take one or several.
+    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and
+    `fair_by`. A job must match all that are given. The times are datetimes with a time zone. `error` is a part of the
+    error's class or message, and `error_class` the whole class. An `id` is the one that the push returned. Methods take
+    one or several.
     """
 
     def __init__(self, database: QueueDatabase) -> None:
@@ -63,11 +73,11 @@ class FailedJobs:
 
     def list(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedJob]:
         """
-        The newest first, at most `limit`.
+        List at most `limit` failed jobs, the newest first.
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return reporting(self._database.read)(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(partial(list_failed, tables=self._tables, where=where, limit=limit))
 
     def groups(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedGroup]:
         """
@@ -75,22 +85,23 @@ class FailedJobs:
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return reporting(self._database.read)(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(partial(group_failed, tables=self._tables, where=where, limit=limit))
 
     def get(self, id: int) -> FailedJob | None:
         """
         One failed job with its traceback, or None.
         """
-        if not (known := _existing(id)):
+        known = _valid_ids(id)
+        if not known:
             return None
-        return self._database.read(lambda connection: driver.get_failed(connection, self._tables, known[0]))
+        return self._database.read(lambda connection: get_failed(connection, self._tables, known[0]))
 
     def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
         """
-        How many there are, counted no further than to `limit`.
+        Count the failed jobs, up to `limit`.
         """
         where = self._matching({"queue": queue, **filters} if queue is not None else filters)
-        return reporting(self._database.read)(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(partial(count_failed, tables=self._tables, where=where, limit=limit))
 
     def retry(
         self,
@@ -104,12 +115,12 @@ class FailedJobs:
         """
         Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
 
-        A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from the
-        push. It holds its unique key again only if no other job has taken it meanwhile.
+        A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from
+        the push. It holds its unique key again only if no other job has taken it meanwhile.
 
         Args:
             rate: at most this many a second, for a service that has just recovered.
-            skip_cancelled: leave cancelled jobs among the failed ones, also if `id` names them.
+            skip_cancelled: do not retry cancelled jobs, even if `id` names them.
 
         Raises:
             OptionError: not exactly one of `id`, filters and `all`.
@@ -120,7 +131,9 @@ class FailedJobs:
             raise OptionError("rate must allow at least one job a year")
         retried = 0
         groups = self._selected(id, all, filters)
-        for group in filter(None, map(self._without_cancelled, groups)) if skip_cancelled else groups:
+        if skip_cancelled:
+            groups = filter(None, map(self._without_cancelled, groups))
+        for group in groups:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
@@ -138,10 +151,13 @@ class FailedJobs:
             OptionError: not exactly one of `id`, filters and `all`; or `error` is empty.
         """
         if filters.get("error") == "":  # such as an unset shell variable
-            raise OptionError("error is empty and would match nearly every failed job: give a string, or ask for all of them")
-        return sum(self._database.write(partial(forget_failed, tables=self._tables, ids=ids)) for ids in self._selected(id, all, filters))
+            raise OptionError(
+                "error is empty and would match nearly every failed job: give a string, or ask for all of them"
+            )
+        groups = self._selected(id, all, filters)
+        return sum(self._database.write(partial(forget_failed, tables=self._tables, ids=ids)) for ids in groups)
 
-    def _matching(self, filters: FailedFilters) -> driver.Conditions:
+    def _matching(self, filters: FailedFilters) -> Conditions:
         known = FailedFilters.__annotations__
         if unknown := filters.keys() - known:
             raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(known)}")
@@ -151,25 +167,25 @@ class FailedJobs:
 
     def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> Iterator[Sequence[int]]:
         """
-        Ids in groups, in ascending order, so that two calls at the same time do not lock each other out.
+        The selected ids in groups, in ascending order, so that concurrent calls do not deadlock.
         """
         where = self._matching(filters)
         if [id is not None, bool(where), all].count(True) != 1:
             raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
-        return in_groups(_existing(id)) if id is not None else self._by_filter(where)
+        return in_groups(_valid_ids(id)) if id is not None else self._by_filter(where)
 
     def _without_cancelled(self, ids: Sequence[int]) -> Sequence[int]:
-        cancelled = self._database.read(partial(driver.cancelled_among, tables=self._tables, ids=ids))
+        cancelled = self._database.read(partial(cancelled_among, tables=self._tables, ids=ids))
         return [id for id in ids if id not in cancelled]
 
-    def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
+    def _by_filter(self, where: Conditions) -> Iterator[Sequence[int]]:
         above = 0
-        while group := self._database.read(partial(driver.select_failed, tables=self._tables, where=where, above=above)):
+        while group := self._database.read(partial(select_failed, tables=self._tables, where=where, above=above)):
             yield group
             above = group[-1]
 
 
-def _existing(id: Any) -> Sequence[int]:
+def _valid_ids(id: Any) -> Sequence[int]:
     """
     The ids in ascending order, without those that no job can have.
     """

@@ -75,7 +75,7 @@ class FailedGroup:
 
 def list_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedJob]:
     """
-    The newest first.
+    List failed jobs, the newest first.
     """
     failed = tables.failed.c
     query = _reading(tables).where(*where).order_by(failed.failed_at.desc(), failed.id.desc()).limit(limit)
@@ -92,7 +92,7 @@ def get_failed(connection: sa.Connection, tables: Tables, id: int) -> FailedJob 
 
 def count_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int | None) -> int:
     """
-    How many jobs of the failed table match, counted no further than to `limit`.
+    Count the matching failed jobs, up to `limit`.
     """
     query = sa.select(tables.failed.c.id).where(*where).limit(limit)
     return connection.execute(sa.select(sa.func.count()).select_from(query.subquery())).scalar_one()
@@ -115,12 +115,13 @@ def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, 
     The next ids above `above`, in id order, a group at a time.
     """
     failed = tables.failed.c
-    return list(connection.scalars(sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(MAX_IDS_PER_STATEMENT)))
+    query = sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(MAX_IDS_PER_STATEMENT)
+    return list(connection.scalars(query))
 
 
 def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
     """
-    Those of the ids that belong to cancelled jobs.
+    The ids among these that belong to cancelled jobs.
     """
     failed = tables.failed.c
     query = sa.select(failed.id).where(failed.reason == Reason.CANCELLED.value)
@@ -137,6 +138,8 @@ def _failed_job(row: sa.Row[Any]) -> FailedJob:
     if values["reason"] in set(Reason):
         values["reason"] = Reason(values["reason"])
     with suppress(ArgumentError, ValueError):  # damaged headers are shown as they are
-        if (headers := without_own_headers(stored := from_json(values["headers"] or "{}"))) != stored:
+        stored = from_json(values["headers"] or "{}")
+        headers = without_own_headers(stored)
+        if headers != stored:
             values["headers"] = to_json(headers) if headers else None
     return FailedJob(**values)

@@ -19,15 +19,18 @@ __all__ = ["has_fair_key", "largest_backlogs"]
 
 def has_fair_key(table: sa.Table, key: str) -> sa.ColumnElement[bool]:
     """
-    Also takes the digest that is shown in place of a long or unusual key.
+    The condition that a row has this fair key. Also accepts the digest that is shown for a long or unusual key.
     """
     spellings = {str(stored_order(key))} | ({key} if PLAIN_KEY.fullmatch(key) else set())
     return sa.or_(*(table.c.fair_key == _prefix(table) + spelling for spelling in sorted(spellings)))
 
 
-def largest_backlogs(connection: sa.Connection, tables: Tables, *, limit: int, queue: str | None = None) -> list[dict[str, Any]]:
+def largest_backlogs(
+    connection: sa.Connection, tables: Tables, *, limit: int, queue: str | None = None
+) -> list[dict[str, Any]]:
     """
-    The keys with the most pending and blocked jobs: `fair_by`, `queue`, a count for each state, `oldest_due` and `oldest_due_seconds`.
+    The keys with the most pending and blocked jobs: `fair_by`, `queue`, a count for each state, `oldest_due` and
+    `oldest_due_seconds`.
     """
     if not has_v3(connection, tables):
         return []
@@ -42,7 +45,10 @@ def largest_backlogs(connection: sa.Connection, tables: Tables, *, limit: int, q
     order = (counts["pending"] + counts["blocked"]).desc(), sa.func.count().desc(), keyed.fair_by, keyed.queue
     rows = connection.execute(query.group_by(keyed.fair_by, keyed.queue).order_by(*order).limit(limit)).mappings().all()
     moment = connection.execute(sa.select(now())).scalar_one()
-    return [{**row, "oldest_due_seconds": row["oldest_due"] and (moment - row["oldest_due"]).total_seconds()} for row in rows]
+    return [
+        {**row, "oldest_due_seconds": row["oldest_due"] and (moment - row["oldest_due"]).total_seconds()}
+        for row in rows
+    ]
 
 
 def _prefix(table: sa.Table) -> sa.ColumnElement[str]:

@@ -22,7 +22,7 @@ __all__ = ["FinishedFilters", "FinishedJobs"]
 
 class FinishedFilters(TypedDict, total=False):
     """
-    Which finished jobs: those for which everything given is true.
+    Filters for finished jobs. A job must match all that are given.
     """
 
     queue: str | None
@@ -43,7 +43,8 @@ class FinishedJobs:
     - `queue`, `name`, `batch`, `fair_by`: exactly this one.
     - `state`: `"done"`, `"discarded"` or `"skipped"`.
     - `since`, `before`: when the job finished, as datetimes with a time zone.
-    - `arguments`: values by name. A name may also be that of a field inside an argument, and a value may be an item of a list.
+    - `arguments`: values by name. A name may also be that of a field inside an argument, and a value may be an item of
+      a list.
     - `before_id`: only lower ids. Pass the last id of one page to get the next.
     """
 
@@ -52,7 +53,7 @@ class FinishedJobs:
 
     def list(self, *, limit: int = 50, **filters: Unpack[FinishedFilters]) -> builtins.list[JobRecord]:
         """
-        The highest ids first, at most `limit`.
+        List at most `limit` finished jobs, the highest ids first.
 
         Example:
             `queue.finished.list(name="send_receipt", arguments={"order_id": 4711})`
@@ -67,7 +68,7 @@ class FinishedJobs:
 
     def count(self, **filters: Unpack[FinishedFilters]) -> int:
         """
-        How many there are.
+        Count the finished jobs.
         """
         return self._reports.search().count(_filter(filters)).total()
 

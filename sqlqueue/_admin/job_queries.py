@@ -1,5 +1,5 @@
 """
-What is on the queues.
+Counts and descriptions of queued jobs.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ class QueueStats:
     oldest_due: datetime | None
     """Since when the job that has waited longest has been due. Blocked jobs count too."""
     retrying: int = 0
-    """Those of the delayed jobs that wait for their next attempt."""
+    """Delayed jobs that wait for their next attempt."""
     blocked: int = 0
-    """Those of the delayed jobs that wait for another job, because of `ordered_by` or a limit."""
+    """Delayed jobs that wait for another job, because of `ordered_by` or a limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,11 @@ class JobInfo:
     name: str
     queue: str
     state: str
-    """`running`, `abandoned` if it is pending because its worker has died, or else `waiting`. `JobRecord.state` is more exact."""
+    """
+    `running`, `abandoned` if it is pending because its worker has died, or else `waiting`.
+
+    `JobRecord.state` is more exact.
+    """
     priority: int
     attempts: int
     """How often it has been started."""
@@ -67,10 +71,10 @@ class JobInfo:
     batch: int | None
     """The id of the batch that it is a member of."""
     worker: str | None
-    """Who has it, or had it last."""
+    """The worker that has it, or had it last."""
     last_error: str | None
     progress: Progress | None
-    """What its handler has told `context.progress`."""
+    """What its handler has reported with `context.progress`."""
     headers: Mapping[str, str] = field(repr=False)
     followed_by: tuple[str, ...]
     """The names of the jobs that follow in its chain."""
@@ -84,7 +88,8 @@ def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:
     state = "waiting"
     if Reservation.of(row).lease_end is not None:
         state = "running" if record.state == "running" else "abandoned"
-    return JobInfo(state=state, **{name: getattr(record, name) for name in JobInfo.__dataclass_fields__ if name != "state"})
+    shared = {name: getattr(record, name) for name in JobInfo.__dataclass_fields__ if name != "state"}
+    return JobInfo(state=state, **shared)
 
 
 def by_state(stats: QueueStats) -> dict[str, int]:
@@ -92,7 +97,13 @@ def by_state(stats: QueueStats) -> dict[str, int]:
     The counts under the names of the states, each job counted once.
     """
     delayed = max(stats.delayed - stats.retrying - stats.blocked, 0)
-    return {"pending": stats.pending, "running": stats.reserved, "delayed": delayed, "retrying": stats.retrying, "blocked": stats.blocked}
+    return {
+        "pending": stats.pending,
+        "running": stats.reserved,
+        "delayed": delayed,
+        "retrying": stats.retrying,
+        "blocked": stats.blocked,
+    }
 
 
 def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
@@ -100,10 +111,12 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
     Count exactly, queue by queue.
     """
     jobs = tables.jobs.c
-    counts = (sa.func.count(sa.case((in_state(tables, state), 1))) for state in ("pending", "running", "retrying", "blocked"))
+    states = ("pending", "running", "retrying", "blocked")
+    counts = (sa.func.count(sa.case((in_state(tables, state), 1))) for state in states)
     oldest = sa.func.min(due_since(tables), type_=jobs.available_at.type)
+    grouped = sa.select(jobs.queue, sa.func.count(), oldest, *counts).group_by(jobs.queue).order_by(jobs.queue)
     # Through the claim index, InnoDB would look up every row separately.
-    query = by_primary_key(sa.select(jobs.queue, sa.func.count(), oldest, *counts).group_by(jobs.queue).order_by(jobs.queue), tables.jobs)
+    query = by_primary_key(grouped, tables.jobs)
     return [
         QueueStats(queue, pending, total - pending - running, running, total, since, retrying, blocked)
         for queue, total, since, pending, running, retrying, blocked in connection.execute(query)
@@ -112,7 +125,7 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
 
 def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list[QueueStats]:
     """
-    As `queue_stats`, but no figure is counted further than to `limit`: lane by lane, so a long backlog costs no more.
+    Like `queue_stats`, but each count stops at `limit`. It reads lane by lane, so a long backlog costs no more.
     """
     counts: dict[str, list[dict[str, Any]]] = {}
     for lane in find_lanes(connection, tables, ()):
@@ -126,7 +139,7 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
     The earliest original due time by job name, in any state, among the first `limit` jobs of each lane of a queue.
     """
     jobs = tables.jobs.c
-    oldest = dict[str, datetime]()
+    oldest: dict[str, datetime] = {}
     for lane in find_lanes(connection, tables, [queue]):
         query = sa.select(jobs.name, jobs.due_at).where(*in_lane(tables, lane))
         first = by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery().c
@@ -136,17 +149,24 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
 
 
 def _limited(queue: str, lanes: list[dict[str, Any]], limit: int) -> QueueStats:
-    due, later, held, retrying, blocked = (sum(lane[name] for lane in lanes) for name in ("due", "later", "held", "again", "blocked"))
-    counts = {"pending": due, "delayed": later - held + blocked, "reserved": held, "total": due + later + blocked}
-    counts |= {"retrying": retrying, "blocked": blocked}
-    oldest = min((since for lane in lanes for since in (lane["oldest"], lane["oldest_blocked"]) if since is not None), default=None)
+    sums = {name: sum(lane[name] for lane in lanes) for name in ("due", "later", "held", "again", "blocked")}
+    counts = {
+        "pending": sums["due"],
+        "delayed": sums["later"] - sums["held"] + sums["blocked"],
+        "reserved": sums["held"],
+        "total": sums["due"] + sums["later"] + sums["blocked"],
+        "retrying": sums["again"],
+        "blocked": sums["blocked"],
+    }
+    due_times = [lane[name] for lane in lanes for name in ("oldest", "oldest_blocked")]
+    oldest = min((since for since in due_times if since is not None), default=None)
     return QueueStats(queue, oldest_due=oldest, **{name: min(count, limit) for name, count in counts.items()})
 
 
 def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> dict[str, Any]:
     jobs = tables.jobs.c
     count = sa.func.count
-    instant = tables.jobs.c.available_at.type
+    instant = jobs.available_at.type
 
     def up_to(condition: sa.ColumnElement[bool], *columns: sa.ColumnElement[Any]) -> sa.Subquery:
         query = sa.select(*columns).where(*in_lane(tables, lane), condition)

@@ -20,16 +20,20 @@ from .reencryption import encrypted_columns
 __all__ = ["count_waiting_for_keys", "find_missing_keys"]
 
 TOKEN_START = ":gAAAAA"  # after the id of its key: Fernet's version, and the high bytes of a timestamp
-STORED_ID = re.compile(rf'encrypted\\*":\s*\\*"([0-9a-f]{{16}}){TOKEN_START}')  # in a chain the payload is quoted once more
+# In a chain the payload is quoted once more.
+STORED_ID = re.compile(rf'encrypted\\*":\s*\\*"([0-9a-f]{{16}}){TOKEN_START}')
 MAX_SAMPLES = 100
 
 
 def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence[str]) -> set[str]:
     """
-    The ids of other keys that queued jobs, their workflows and stored schedules need. It reads all of them.
+    The ids of unknown keys that queued jobs, their workflows and stored schedules need. This scans all their rows.
     """
     found: set[str] = set()
-    for column in (column for columns in encrypted_columns(connection, tables) for column in columns if column.table is not tables.failed):
+    columns = [column for of_table in encrypted_columns(connection, tables) for column in of_table]
+    for column in columns:
+        if column.table is tables.failed:
+            continue
         rest: sa.ColumnElement[Any] = column
         for id in known:
             rest = sa.func.replace(rest, f"{id}{TOKEN_START}", "", type_=column.type)
@@ -40,7 +44,9 @@ def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence
 
 def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int) -> int:
     """
-    The jobs that a worker has released for lack of their key, among the last `limit` jobs of each lane, where a release puts them.
+    Count the jobs that a worker has released because it lacked their key.
+
+    Only the last `limit` jobs of each lane are read, which is where a release puts them.
     """
     jobs = tables.jobs.c
     count = 0

@@ -29,7 +29,7 @@ ROWS_PER_STEP = 4000  # eight groups of settlements, so that pruning outruns a d
 
 def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[bool, datetime]:
     """
-    Keys that expired after `since` and that no job holds. Also returns the `since` for the next call.
+    Delete keys that expired after `since` and that no job holds. Also returns the `since` for the next call.
     """
     keys, next_since = database.read(lambda connection: expired_keys(connection, database.tables, since))
     deleted = database.write(lambda connection: delete_expired_keys(connection, database.tables, keys)) if keys else 0
@@ -38,7 +38,7 @@ def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[
 
 def prune_finished(database: QueueDatabase) -> bool:
     """
-    Finished jobs whose `keep` has passed.
+    Delete finished jobs whose `keep` has passed.
     """
     if not _is_migrated(database):
         return False
@@ -52,15 +52,17 @@ def prune_finished(database: QueueDatabase) -> bool:
 
 def prune_failed(database: QueueDatabase, seconds: float) -> bool:
     """
-    Jobs that failed more than `seconds` ago.
+    Delete jobs that failed more than `seconds` ago.
     """
     tables = database.tables
-    return _prune(database, tables.failed.c.failed_at, seconds, lambda connection, ids: forget_failed(connection, tables, ids))
+    return _prune(
+        database, tables.failed.c.failed_at, seconds, lambda connection, ids: forget_failed(connection, tables, ids)
+    )
 
 
 def prune_statistics(database: QueueDatabase) -> bool:
     """
-    The numbers behind the charts and the table by job name.
+    Delete old statistics: the charts' history, and the figures by job name.
     """
     has_more = _prune(database, database.tables.history.c.ended_at, KEPT_SECONDS)
     return (_is_migrated(database) and _prune(database, database.tables.job_stats.c.ended_at, KEPT_SECONDS)) or has_more
@@ -71,18 +73,22 @@ def _is_migrated(database: QueueDatabase) -> bool:
 
 
 def _prune(
-    database: QueueDatabase, column: sa.Column[Any], seconds: float, delete: Callable[[sa.Connection, Sequence[int]], object] | None = None
+    database: QueueDatabase,
+    column: sa.Column[Any],
+    seconds: float,
+    delete: Callable[[sa.Connection, Sequence[int]], object] | None = None,
 ) -> bool:
     table = column.table
     is_old = column <= after(-microseconds(seconds))
-    # Read without locks first: usually there is nothing, and on SQLite a write transaction stops everybody.
+    # Read without locks first: usually there is nothing, and on SQLite a write transaction blocks all other writers.
     oldest = sa.select(table.c.id).where(is_old).order_by(column).limit(ROWS_PER_STEP)
     ids = sorted(database.read(lambda connection: connection.scalars(oldest).all()))
 
     def step(connection: sa.Connection) -> bool:
         kind = database_of(connection.dialect)
         has_deleted = False
-        # The age is checked again, as a job may have been retried and failed anew. In WHERE it could lure the planner to its index.
+        # Check the age again, as a job may have been retried and failed since. In WHERE, the planner might pick its
+        # index.
         lock = kind.lock_by_key(sa.select(table.c.id, is_old), table)
         for group in in_groups(ids):
             if locked := [id for id, is_still_old in connection.execute(lock, {"ids": group}) if is_still_old]:

@@ -32,7 +32,17 @@ from .step_queries import StepInfo
 
 __all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "start_of", "visible_arguments"]
 
-SHOWN_AS_STORED = ("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "expires_at", "deadline")
+SHOWN_AS_STORED = (
+    "id",
+    "state",
+    "priority",
+    "attempts",
+    "max_attempts",
+    "created_at",
+    "due_at",
+    "expires_at",
+    "deadline",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +57,10 @@ class JobRecord:
     state: str
     """`pending`, `running`, `delayed`, `retrying`, `blocked`, `failed`, `done`, `discarded` or `skipped`."""
     arguments: Mapping[str, JSON] | None = field(repr=False)
-    """JSON values, with `"(sensitive)"` for sensitive ones. None if they are damaged, or only the job's missing code could tell which."""
+    """
+    JSON values, with `"(sensitive)"` for sensitive ones. None if they are damaged, or if this process lacks the job's
+    code and cannot tell which are sensitive.
+    """
     priority: int
     attempts: int
     """How often it has been started."""
@@ -57,7 +70,7 @@ class JobRecord:
     available_at: datetime | None
     """When it can next be claimed. None if it is blocked or has ended."""
     started_at: datetime | None
-    """When the last attempt of a finished job began, or that of a job that has been running for some seconds."""
+    """When the last attempt began. Known for finished jobs, and for jobs that have been running for some seconds."""
     finished_at: datetime | None
     """When it finished or failed."""
     expires_at: datetime | None
@@ -77,7 +90,7 @@ class JobRecord:
     followed_by: tuple[str, ...]
     """The names of the jobs that follow in its chain."""
     why_waiting: tuple[str, ...] = ()
-    """Everything that keeps it from running, in words for people. Only `Queue.lookup` fills this in."""
+    """Human-readable reasons why it is not running. Only `Queue.lookup` fills this in."""
     blocked_by: int | None = None
     """The job that has the turn of its `ordered_by` key, or a slot of its limit. Only `Queue.lookup` fills this in."""
     fair_by: str | None = None
@@ -91,7 +104,9 @@ class JobRecord:
         """
         The time from the start of a finished job's last attempt to its end.
         """
-        return max((self.finished_at - self.started_at).total_seconds(), 0.0) if self.started_at and self.finished_at else None
+        if not (self.started_at and self.finished_at):
+            return None
+        return max((self.finished_at - self.started_at).total_seconds(), 0.0)
 
 
 def job_tables(connection: sa.Connection, tables: Tables) -> tuple[sa.Table, ...]:
@@ -106,7 +121,8 @@ def select_records(connection: sa.Connection, tables: Tables, table: sa.Table) -
     Select what `record_of` needs.
     """
     left_out = {"state", "result", "traceback", "checkpoint", *missing_job_columns(connection, tables)}
-    return sa.select(*(column for column in table.c if column.name not in left_out), state_of(tables, table).label("state"))
+    columns = [column for column in table.c if column.name not in left_out]
+    return sa.select(*columns, state_of(tables, table).label("state"))
 
 
 def read_job(connection: sa.Connection, tables: Tables, id: int) -> sa.RowMapping | None:
@@ -116,17 +132,18 @@ def read_job(connection: sa.Connection, tables: Tables, id: int) -> sa.RowMappin
     if not 0 < id < 2**63:  # drivers raise for larger ones
         return None
     candidates = job_tables(connection, tables)
+    lookups = []
+    for number, table in enumerate(candidates):
+        is_visible = is_kept(tables) if table is tables.finished else sa.true()
+        lookups.append(sa.select(sa.literal(number)).where(table.c.id == id, is_visible))
     # One statement has one snapshot, so a job that is moving between two tables is seen in one of them.
-    locate = sa.union_all(
-        *(
-            sa.select(sa.literal(number)).where(table.c.id == id, is_kept(tables) if table is tables.finished else sa.true())
-            for number, table in enumerate(candidates)
-        )
-    )
+    locate = sa.union_all(*lookups)
     while found := connection.scalars(locate).all():
         table = candidates[min(found)]
         query = select_records(connection, tables, table).where(table.c.id == id)
-        if row := connection.execute(query.add_columns(table.c.result) if table is tables.finished else query).mappings().first():
+        if table is tables.finished:
+            query = query.add_columns(table.c.result)
+        if row := connection.execute(query).mappings().first():
             return row
     return None
 
@@ -189,7 +206,7 @@ def _headers(text: str | None) -> dict[str, str]:
 
 def start_of(row: sa.RowMapping) -> datetime | None:
     """
-    When the last run began. That of a running job is stored with its progress, when its lease is renewed.
+    When the last run began. A running job's start time is stored with its progress when its lease is renewed.
     """
     if row["state"] != "running":
         return row.get("started_at")

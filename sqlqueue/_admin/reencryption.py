@@ -1,5 +1,5 @@
 """
-Moves stored arguments to the first encryption key, beside running workers.
+Re-encrypts stored arguments with the first key, while workers keep running.
 """
 
 from __future__ import annotations
@@ -50,16 +50,16 @@ class KeyUse:
 @dataclass(slots=True)
 class Reencrypted:
     """
-    What a run has done, and what it has left.
+    The report of a `reencrypt` run.
     """
 
     rewritten: int = 0
     busy: int = 0
     """Rows that were running, locked or changed when they should have been rewritten."""
     unreadable: dict[str, str] = field(default_factory=dict)
-    """Why they cannot be decrypted, by table and row."""
+    """Why rows cannot be decrypted, by table and row."""
     unknown_jobs: set[str] = field(default_factory=set)
-    """Without their code it is not known which of their plain arguments are sensitive."""
+    """The names of unregistered jobs. It is not known which of their plaintext arguments are sensitive."""
     plain_unique_keys: int = 0
     """Values of sensitive jobs that were stored before encryption was turned on."""
     old_keys: list[KeyUse] = field(default_factory=list)
@@ -67,7 +67,7 @@ class Reencrypted:
 
 def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     """
-    Rewrite what is under an old key, or sensitive and in plain text. It waits for no row, and may be repeated at any time.
+    Rewrite values that use an old key, or are sensitive and in plaintext. It skips locked rows, and is safe to repeat.
 
     Raises:
         NotConfigured: the queue has no keys.
@@ -78,15 +78,18 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     report = Reencrypted()
     encrypted = database.read(partial(encrypted_columns, tables=tables))
     for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
-        report = Reencrypted(before := report.rewritten)
+        before = report.rewritten
+        report = Reencrypted(rewritten=before)
         for columns in encrypted:
             _Rewriter(database, registry, report, columns).run()
         if report.rewritten == before and not report.busy:
             break
-    report.old_keys = [database.read(partial(_count, tables=tables, encrypted=encrypted, id=id)) for id in registry.keyring.ids[1:]]
+    old_ids = registry.keyring.ids[1:]
+    report.old_keys = [database.read(partial(_count, tables=tables, encrypted=encrypted, id=id)) for id in old_ids]
     if names := [job.name for job in registry.jobs() if job.signature.sensitive]:
         plain = sa.or_(*(tables.keys.c.key.startswith(f"unique:{name}/arguments:", autoescape=True) for name in names))
-        report.plain_unique_keys = database.read(lambda connection: connection.execute(_held(tables).where(plain)).scalar_one())
+        query = _held(tables).where(plain)
+        report.plain_unique_keys = database.read(lambda connection: connection.execute(query).scalar_one())
     return report
 
 
@@ -104,9 +107,10 @@ def encrypted_columns(connection: sa.Connection, tables: Tables) -> list[Sequenc
 
 def _count(connection: sa.Connection, tables: Tables, encrypted: Sequence[Sequence[sa.Column[Any]]], id: str) -> KeyUse:
     """
-    One statement sees all tables at one moment, so it misses no job that moves between them.
+    Count the uses of a key. One statement has one snapshot, so it misses no job that moves between tables.
     """
-    rows = [sa.select(sa.func.count()).where(sa.or_(*(column.contains(f"{id}:") for column in columns))) for columns in encrypted]
+    uses_key = [sa.or_(*(column.contains(f"{id}:") for column in columns)) for columns in encrypted]
+    rows = [sa.select(sa.func.count()).where(condition) for condition in uses_key]
     keys = _held(tables).where(tables.keys.c.key.startswith(f"{KEYED_PREFIX}{id}:"))
     *counts, unique_keys = connection.execute(sa.select(*(query.scalar_subquery() for query in (*rows, keys)))).one()
     return KeyUse(id, sum(counts), unique_keys)
@@ -121,29 +125,36 @@ class _Rewriter:
     One pass over one table.
     """
 
-    def __init__(self, database: QueueDatabase, registry: Registry, report: Reencrypted, columns: Sequence[sa.Column[Any]]) -> None:
+    def __init__(
+        self, database: QueueDatabase, registry: Registry, report: Reencrypted, columns: Sequence[sa.Column[Any]]
+    ) -> None:
         self._database = database
         self._registry = registry
         self._report = report
         self._columns = columns
-        self._table = table = columns[0].table
+        table = columns[0].table
+        self._table = table
         (self._key,) = table.primary_key.columns
         self._has_jobs = table in (database.tables.jobs, database.tables.failed)
         self._query = sa.select(self._key, *columns, *([table.c.name] if self._has_jobs else []))
 
     def run(self) -> None:
         for rows in self._pages():
-            # Outside of the transaction, which on SQLite stops all other writers.
-            if changes := {row[0]: (row, values) for row in rows if (values := self._new_values(row))}:
+            # Encrypt outside of the transaction, which on SQLite blocks all other writers.
+            rewritten = [(row, self._new_values(row)) for row in rows]
+            changes = {row[0]: (row, values) for row, values in rewritten if values}
+            if changes:
                 written = self._database.write(partial(self._write, changes=changes))
                 self._report.rewritten += written
                 self._report.busy += len(changes) - written
 
     def _pages(self) -> Iterator[Sequence[sa.Row[Any]]]:
         def read(query: sa.Select[Any]) -> Sequence[sa.Row[Any]]:
-            return self._database.read(lambda connection: connection.execute(query.order_by(self._key).limit(ROWS_PER_STEP)).all())
+            page = query.order_by(self._key).limit(ROWS_PER_STEP)
+            return self._database.read(lambda connection: connection.execute(page).all())
 
-        if (last := self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(self._key))))) is None:
+        last = self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(self._key))))
+        if last is None:
             return
         wanted = self._query.where(self._key <= last)  # producers may be faster than this
         rows = read(wanted)
@@ -152,9 +163,11 @@ class _Rewriter:
             rows = read(wanted.where(self._key > rows[-1][0]))
 
     def _write(self, connection: sa.Connection, changes: dict[Any, tuple[sa.Row[Any], dict[str, str]]]) -> int:
-        # A running job is left alone: its handler's transaction may have a snapshot, and would meet a conflict or push the old link.
+        # A running job is left alone: its handler's transaction may have a snapshot, and would meet a conflict or push
+        # the old link.
         idle = self._query.where(~has_lease(self._table)) if self._table is self._database.tables.jobs else self._query
-        locked = connection.execute(database_of(connection.dialect).lock_by_key(idle, self._table), {"ids": list(changes)}).all()
+        lock = database_of(connection.dialect).lock_by_key(idle, self._table)
+        locked = connection.execute(lock, {"ids": list(changes)}).all()
         unchanged = [row[0] for row in locked if row == changes[row[0]][0]]
         for key in unchanged:
             update_by_key(connection, self._table, key, changes[key][1])
@@ -169,8 +182,10 @@ class _Rewriter:
             with suppress(MissingKey, *DAMAGED):  # it stays as it is, and is counted if it names an old key
                 if column.name == "unique_key":
                     new = self._unique_key(row)
+                elif self._has_jobs and column.name == "payload":
+                    new = change(row.name, old)
                 else:
-                    new = change(row.name, old) if self._has_jobs and column.name == "payload" else replace_payloads(old, change)
+                    new = replace_payloads(old, change)
                 if new != old:
                     values[column.name] = new
         return values
@@ -183,16 +198,21 @@ class _Rewriter:
         if not is_sensitive and RESERVED not in payload:
             return payload
         try:
-            return registry.keyring.reencrypt(payload, registry.may_show(name) if is_sensitive else lambda argument: True)
+            may_show = registry.may_show(name) if is_sensitive else lambda argument: True
+            return registry.keyring.reencrypt(payload, may_show)
         except (MissingKey, TamperedValue) as error:
             self._report.unreadable[place] = str(error)
             return payload
 
     def _unique_key(self, row: sa.Row[Any]) -> str:
         """
-        The key that a retry of a failed job takes. Keys that are held are not renamed, because a push could miss them meanwhile.
+        The key that a retry of a failed job takes.
+
+        Keys that are held are not renamed, because a push could miss them meanwhile.
         """
         if not (row.unique_key.startswith(KEYED_PREFIX) or self._registry.is_sensitive(row.name)):
             return str(row.unique_key)
         spellings = self._registry.unique_keys(row.name, row.payload)
-        return spellings.locked[0] if row.unique_key in spellings.read or row.unique_key.startswith(KEYED_PREFIX) else str(row.unique_key)
+        if row.unique_key in spellings.read or row.unique_key.startswith(KEYED_PREFIX):
+            return spellings.locked[0]
+        return str(row.unique_key)

@@ -31,7 +31,7 @@ class _Entry:
 
 class Cache:
     """
-    Keeps slow answers for a multiple of the time that they took, so that any number of readers cost the database little.
+    Caches a slow result for a multiple of the time it took, so that any number of readers cost the database little.
     """
 
     def __init__(self) -> None:
@@ -40,18 +40,21 @@ class Cache:
 
     def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T | None, float]:
         """
-        Returns the value and its age in seconds. The value is None if it has run into its time limit, which is cached as well.
+        Return the value and its age in seconds. The value is None after a timeout, which is cached too.
         """
         with self._guard:
-            entry = self._entries[key] = self._entries.pop(key, _Entry())
+            entry = self._entries.pop(key, _Entry())
+            self._entries[key] = entry  # the most recently used entry comes last
             if len(self._entries) > MAX_CACHED:
                 del self._entries[next(iter(self._entries))]
         with entry.lock:
-            if (began := time.monotonic()) < entry.expires_at:
+            began = time.monotonic()
+            if began < entry.expires_at:
                 return entry.value, began - entry.computed_at
             entry.value = unless_out_of_time(compute)
             entry.computed_at = began
-            if (took := time.monotonic() - began) >= CACHE_FROM:
+            took = time.monotonic() - began
+            if took >= CACHE_FROM:
                 entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
             return entry.value, 0.0
 

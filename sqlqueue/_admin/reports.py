@@ -45,7 +45,7 @@ class Reports:
 
     def stats(self, limit: int | None = None) -> list[QueueStats]:
         """
-        Counts a queue, by name. Queues without jobs are not listed.
+        The counts of each queue, sorted by name. Queues without jobs are not listed.
         """
         if limit is None:
             return reporting(self._database.read)(lambda connection: queue_stats(connection, self._database.tables))
@@ -85,7 +85,7 @@ class Reports:
         try:
             return read_value(row.get("result") or "null", "result", as_json=True), row.get("result_error")
         except ArgumentError:
-            return None, "what is stored is not JSON"
+            return None, "the stored result is not JSON"
 
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
@@ -93,7 +93,9 @@ class Reports:
         """
         if (row := self._row(id)) is None:
             return None
-        if (arguments := visible_arguments(row, self._registry)) is None:  # one of these raises the reason
+        arguments = visible_arguments(row, self._registry)
+        if arguments is None:
+            # One of these calls raises the error that explains why.
             self._registry.find(row["name"])
             from_json(row["payload"])
         return arguments
@@ -108,11 +110,14 @@ class Reports:
         """
         return Search(reporting(self._database.read), self._database.tables, self._registry)
 
-    def find(self, *, queue: str | None, name: str | None, state: str | None, key: str | Key | None, limit: int) -> list[JobInfo]:
+    def find(
+        self, *, queue: str | None, name: str | None, state: str | None, key: str | Key | None, limit: int
+    ) -> list[JobInfo]:
         """
         Jobs that have not ended, the newest first.
         """
-        wanted = JobFilter(state="queued" if state is None else check_state(state, QUEUED_FILTERS), queue=queue, name=name, key=key)
+        state = "queued" if state is None else check_state(state, QUEUED_FILTERS)
+        wanted = JobFilter(state=state, queue=queue, name=name, key=key)
         return [info_of(row, record_of(row, self._registry)) for row in self.search().newest_rows(wanted, limit)]
 
     def job_stats(self, since: datetime | None, queue: str | None) -> list[JobStats]:
@@ -121,7 +126,8 @@ class Reports:
         """
         wanted = JobFilter(since=since, queue=queue)
         start = (wanted.since or self._database.now() - timedelta(hours=1)).astimezone(UTC)
-        return self._database.read(lambda connection: read_job_stats(connection, self._database.tables, start, wanted.queue))
+        tables = self._database.tables
+        return self._database.read(lambda connection: read_job_stats(connection, tables, start, wanted.queue))
 
     def workers(self) -> list[WorkerInfo]:
         """

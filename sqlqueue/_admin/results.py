@@ -1,5 +1,5 @@
 """
-What jobs have returned.
+Reading the results of jobs and batches.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Results:
 
     async def get_async(self, id: int, wait: float | timedelta) -> Any:
         """
-        Holds no thread between polls, and can be cancelled.
+        The async `get`. It holds no thread between polls, and can be cancelled.
         """
         for pause in poll_intervals(seconds(wait, "wait")):
             with suppress(JobNotFinished):
@@ -72,7 +72,10 @@ class Results:
 
         check_id(id)
         if (row := self._read(read)) is None:
-            raise JobNotFound(f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed")
+            raise JobNotFound(
+                f"there is no job {id}: it finished without keep=…, its record has expired, "
+                "or its push was not committed"
+            )
         if row["state"] in QUEUED:
             raise JobNotFinished(f"job {id} has not finished: it is {row['state']}")
         if row["state"] == "failed":
@@ -103,54 +106,72 @@ class Results:
             after = 0
             while rows := self._read(partial(self._read_page, batch, name, after)):
                 if expired := next((row for row in rows if not row["is_kept"]), None):
-                    raise ResultNotKept(f"results of {expired['name']} in batch {batch} have expired: give that job a longer keep=…")
+                    raise ResultNotKept(
+                        f"results of {expired['name']} in batch {batch} have expired: give that job a longer keep=…"
+                    )
                 yield [self._restore(row) for row in rows]
                 after = rows[-1]["id"]
-                expected = expected - len(rows)
+                expected -= len(rows)
             if expected > 0:  # a batch that was forgotten meanwhile has no tombstones
-                raise ResultNotKept(f"{expected} results of batch {batch} expired while they were read: give its jobs a longer keep=…")
+                raise ResultNotKept(
+                    f"{expected} results of batch {batch} expired while they were read: give its jobs a longer keep=…"
+                )
 
     def _inspect(self, id: int, name: str | None, connection: sa.Connection) -> tuple[list[int], int]:
         """
-        The batches inside a batch, and how many results it has itself. A sum over some of the results would be silently wrong.
+        Return the ids of a batch's nested batches, and the number of its own results.
+
+        It raises if any are missing, because a sum over the rest would be silently wrong.
         """
         tables = self._tables
-        finished = self._tables.finished.c
-        batches = self._tables.batches.c
+        finished = tables.finished.c
+        batches = tables.batches.c
         require_v2(connection, tables, "keeping results")
         if (batch := get_batch(connection, tables, id)) is None:
             raise JobNotFound(f"there is no batch {id}")
         inner = list(connection.scalars(sa.select(batches.id).where(batches.batch_id == id).order_by(batches.id)))
         counts = sa.select(sa.func.count(), sa.func.count(sa.case((self._has_result(name), 1))))
-        kept, results = connection.execute(counts.where(finished.batch_id == id, finished.state != "skipped", is_kept(tables))).one()
+        counts = counts.where(finished.batch_id == id, finished.state != "skipped", is_kept(tables))
+        kept, results = connection.execute(counts).one()
         missing = batch.total - batch.pending - batch.failed - batch.skipped - kept - len(inner)
         if missing > 0 and (name is None or not (results or inner)):  # with a name, the other members need not be kept
-            raise ResultNotKept(f"{missing} of the finished members of batch {id} are not kept: give its jobs keep=…, or a longer one")
+            raise ResultNotKept(
+                f"{missing} of the finished members of batch {id} are not kept: give its jobs keep=…, or a longer one"
+            )
         return inner, results
 
     def _read_page(self, batch: int, name: str | None, after: int, connection: sa.Connection) -> list[sa.RowMapping]:
         finished = self._tables.finished.c
-        query = sa.select(finished.id, finished.name, finished.result, finished.result_error, is_kept(self._tables).label("is_kept"))
-        query = query.where(finished.batch_id == batch, finished.id > after, self._has_result(name)).order_by(finished.id)
-        return list(connection.execute(query.limit(RESULTS_PER_READ)).mappings())
+        kept = is_kept(self._tables).label("is_kept")
+        query = sa.select(finished.id, finished.name, finished.result, finished.result_error, kept)
+        query = query.where(finished.batch_id == batch, finished.id > after, self._has_result(name))
+        return list(connection.execute(query.order_by(finished.id).limit(RESULTS_PER_READ)).mappings())
 
     def _has_result(self, name: str | None) -> sa.ColumnElement[bool]:
         finished = self._tables.finished.c
-        return finished.state.in_(("done", TOMBSTONE)) & (sa.true() if name is None else finished.name.in_(self._names_of(name)))
+        has_name = sa.true() if name is None else finished.name.in_(self._names_of(name))
+        return finished.state.in_(("done", TOMBSTONE)) & has_name
 
     def _names_of(self, name: str) -> tuple[str, ...]:
         """
-        With its former names: a deploy may rename a job while its batch runs.
+        A job's name and its aliases: a deploy may rename a job while its batch runs.
         """
         registry = self._registry
-        return (name, registry.find(name).name, *(registry.handler_options(name).aliases or ())) if registry.knows(name) else (name,)
+        if not registry.knows(name):
+            return (name,)
+        return (name, registry.find(name).name, *(registry.handler_options(name).aliases or ()))
 
     def _read(self, operation: Callable[[sa.Connection], T]) -> T:
         """
-        Read where the current job runs: under `drain(session)` only the test's transaction sees the members of a callback's batch.
+        Read where the current job runs: under `drain(session)` only the test's transaction sees the members of a
+        callback's batch.
         """
-        if (run := current_run()) is not None and (store := run.host.store) is not None and store is not self._database.store:
-            answers: list[T] = store.read(lambda connection, tables: [operation(connection)] if tables is self._tables else [])
+        run = current_run()
+        store = None if run is None else run.host.store
+        if store is not None and store is not self._database.store:
+            answers: list[T] = store.read(
+                lambda connection, tables: [operation(connection)] if tables is self._tables else []
+            )
             if answers:  # else the job is another queue's
                 return answers[0]
         return self._database.read(operation)

@@ -1,5 +1,7 @@
 """
-Whether two engines lead to the same tables. URLs cannot tell, so a row is written through one and looked for through the other.
+Checks whether two engines point to the same tables.
+
+URLs cannot tell, so a marker row is written through one and read through the other.
 """
 
 from __future__ import annotations
@@ -41,6 +43,8 @@ def marked(database: QueueDatabase) -> Iterator[Callable[[sa.Connection], bool]]
 
 def check_shard_is_distinct(database: QueueDatabase) -> None:
     """
+    Check that no other shard uses this shard's tables.
+
     One comparison serves all shards that have answered. One that is down is compared when its own worker starts.
 
     Raises:
@@ -62,11 +66,17 @@ def check_shard_is_distinct(database: QueueDatabase) -> None:
 
 def _compare(database: QueueDatabase) -> dict[str, set[str]]:
     """
-    For each shard that answers, the others with the same tables. Each writes its mark and then reads all, so of two the later sees both.
+    For each shard that answers, the others with the same tables.
+
+    Each writes its mark and then reads all marks, so the later of two such shards sees both.
     """
     tables = database.tables
     shards = database.shards
-    marks = {name: _new_mark() for name, shard in shards.items() if shard.source is not None and not missing_file(shard.source)}
+    marks = {
+        name: _new_mark()
+        for name, shard in shards.items()
+        if shard.source is not None and not missing_file(shard.source)
+    }
 
     def read(connection: sa.Connection) -> set[str]:
         visible = set(connection.scalars(sa.select(tables.keys.c.key).where(tables.keys.c.key.in_(marks.values()))))
@@ -78,8 +88,10 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
         return read(connection)
 
     answers = ask_shards(marks, lambda name: _once(shards[name], partial(write_and_read, name=name)))
-    if isinstance(answers.get(own := str(database.shard)), Exception):
-        database.write(partial(_insert, tables=tables, mark=marks[own]))  # the worker waits for its own shard, or gets its error
+    own = str(database.shard)
+    if isinstance(answers.get(own), Exception):
+        # The worker waits for its own shard, or gets its error.
+        database.write(partial(_insert, tables=tables, mark=marks[own]))
         answers[own] = database.read(read)
     seen = {name: answer for name, answer in answers.items() if isinstance(answer, set)}
     ask_shards(seen, lambda name: _once(shards[name], partial(_delete, tables=tables, mark=marks[name])))
@@ -88,7 +100,7 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
 
 def _once(shard: QueueDatabase, operation: Callable[[sa.Connection], T]) -> T:
     """
-    Not on the shard's own pool: without a worker in this process, nobody would close that connection.
+    Run an operation on a temporary engine. In the shard's own pool, only a worker would close the connection.
     """
     assert shard.source is not None
     engine = consumer_engine(shard.source)
@@ -106,7 +118,8 @@ def _new_mark() -> str:
 
 
 def _insert(connection: sa.Connection, tables: Tables, mark: str) -> None:
-    database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": mark, "expires_at": after(MARK_KEPT)})
+    row = {"key": mark, "expires_at": after(MARK_KEPT)}
+    database_of(connection.dialect).insert_if_absent(connection, tables.keys, row)
 
 
 def _delete(connection: sa.Connection, tables: Tables, mark: str) -> None:

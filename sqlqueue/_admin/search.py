@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -44,7 +44,7 @@ MAX_PROBED_JOBS = 900  # from 1,000 values on, MariaDB turns IN into a table sca
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobFilter:
     """
-    Jobs for which everything given is true. Creating one checks the values.
+    Selects the jobs that match all given fields. The constructor validates the values.
     """
 
     state: str = "all"
@@ -76,12 +76,16 @@ class JobFilter:
             if (value := getattr(self, name)) is not None:
                 check(value, name)
         if isinstance(self.key, str) and self.name is None:
-            raise OptionError("key: a string is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
+            raise OptionError(
+                "key: a string key is scoped to one job, so give its name as well, or use Key(…) for a shared key"
+            )
         if SURROGATE.search(str(self.key.text if isinstance(self.key, Key) else self.key)):
             raise OptionError("key must be valid UTF-8")
 
     def check_tables(self, read: Run, tables: Tables) -> None:
         """
+        Check that the tables' version supports this filter.
+
         Raises:
             UnusableDatabase: the tables are too old for it.
         """
@@ -107,7 +111,10 @@ class JobFilter:
         timestamp = next(row[name] for name in ("failed_at", "finished_at", "created_at") if name in row)
         equal = {"queue": self.queue, "name": self.name, "batch_id": self.batch, "reason": self.reason}
         where = [row[name] == value for name, value in equal.items() if value is not None]
-        where += [column < value for column, value in ((timestamp, self.before), (row.id, self.before_id)) if value is not None]
+        if self.before is not None:
+            where.append(timestamp < self.before)
+        if self.before_id is not None:
+            where.append(row.id < self.before_id)
         if self.since is not None:
             where.append(timestamp >= self.since)
         if self.after_id is not None:
@@ -115,11 +122,14 @@ class JobFilter:
         if self.name_part is not None:
             where.append(name_contains(table, self.name_part))
         if self.key is not None:
-            where.append(row.id.in_(sa.select(tables.keys.c.job_id).where(tables.keys.c.key == stored_key(self.key, self.name or ""))))
+            holder = sa.select(tables.keys.c.job_id).where(tables.keys.c.key == stored_key(self.key, self.name or ""))
+            where.append(row.id.in_(holder))
         if self.fair_by is not None:
             where.append(has_fair_key(table, self.fair_by))
         if self.error is not None:
-            where.append(row.error_class.icontains(self.error, autoescape=True) | row.error_message.icontains(self.error, autoescape=True))
+            in_class = row.error_class.icontains(self.error, autoescape=True)
+            in_message = row.error_message.icontains(self.error, autoescape=True)
+            where.append(in_class | in_message)
         if self.error_class is not None:
             where.append(row.error_class == (self.error_class or None))
         if self.state in QUEUED_FILTERS:
@@ -147,7 +157,8 @@ class Search:
         The tables to search.
         """
         wanted.check_tables(self.read, self.tables)
-        return [table for table in self.read(partial(job_tables, tables=self.tables)) if wanted.covers(self.tables, table)]
+        existing = self.read(partial(job_tables, tables=self.tables))
+        return [table for table in existing if wanted.covers(self.tables, table)]
 
     def records(self, wanted: JobFilter, limit: int) -> list[JobRecord]:
         """
@@ -157,7 +168,7 @@ class Search:
 
     def newest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
         """
-        The same as rows of `select_records`.
+        The matches with the highest ids, as rows of `select_records`.
         """
         limit = min(check_integer(limit, "limit"), MAX_ID)
         rows: list[sa.RowMapping] = []
@@ -172,7 +183,8 @@ class Search:
         if len(rows) == limit:  # older rows cannot make the list
             wanted = replace(wanted, after_id=max(rows[-1]["id"] - 1, 0))
         query = self.read(lambda connection: select_records(connection, self.tables, table))
-        by_id = {row["id"]: row for row in (*rows, *islice(self._scan(query, table, wanted, limit, ascending=False), limit))}
+        newest = islice(self._scan(query, table, wanted, limit, ascending=False), limit)
+        by_id = {row["id"]: row for row in (*rows, *newest)}
         return [by_id[id] for id in sorted(by_id, reverse=True)[:limit]]
 
     def longest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
@@ -187,9 +199,14 @@ class Search:
                 if is_running or table is self.tables.finished:
                     query = self.read(partial(select_records, tables=self.tables, table=table))
                     narrowed = replace(wanted, state="running") if is_running else wanted
-                    yield from (row for row in self._scan(query, table, narrowed, MAX_ROWS_PER_READ, ascending=False) if start_of(row))
+                    rows = self._scan(query, table, narrowed, MAX_ROWS_PER_READ, ascending=False)
+                    yield from (row for row in rows if start_of(row))
 
-        return heapq.nlargest(limit, runs(), key=lambda row: (row.get("finished_at") or moment) - (start_of(row) or moment))
+        def duration(row: sa.RowMapping) -> timedelta:
+            end: datetime = row.get("finished_at") or moment
+            return end - (start_of(row) or moment)
+
+        return heapq.nlargest(limit, runs(), key=duration)
 
     def what_matched(self, row: sa.RowMapping, terms: Iterable[Term]) -> str:
         """
@@ -197,7 +214,10 @@ class Search:
         """
         found = []
         for term in terms:
-            found += ["id"] * (term.word == str(row["id"])) + ["name"] * bool(term.word and term.word.lower() in str(row["name"]).lower())
+            if term.word == str(row["id"]):
+                found.append("id")
+            if term.word and term.word.lower() in str(row["name"]).lower():
+                found.append("name")
             for name, value in (self._arguments(row) or {}).items():
                 if replace(term, word=None).matches(0, "", {name: value}):
                     found.append(f"{name}={term.values[0]}" if value in term.values else f"{term.values[0]} in {name}")
@@ -213,7 +233,7 @@ class Search:
         """
         The number of matches by state.
         """
-        counts = Counter[str]()
+        counts: Counter[str] = Counter()
         for table in self.sources(wanted):
             if wanted.terms:
                 counts.update(row["state"] for row in self._summaries(table, wanted))
@@ -224,13 +244,17 @@ class Search:
     def _count(self, table: sa.Table, wanted: JobFilter, connection: sa.Connection) -> dict[str, int]:
         state = state_of(self.tables, table).label("state")
         matches = sa.select(state).select_from(table).where(*wanted.conditions(self.tables, table)).subquery()
-        return {row[0]: row[1] for row in connection.execute(sa.select(matches.c.state, sa.func.count()).group_by(matches.c.state))}
+        query = sa.select(matches.c.state, sa.func.count()).group_by(matches.c.state)
+        return {row[0]: row[1] for row in connection.execute(query)}
 
     def _summaries(self, table: sa.Table, wanted: JobFilter) -> Iterator[sa.RowMapping]:
-        query = sa.select(table.c.id, state_of(self.tables, table).label("state"), *table.c["name", "payload"] if wanted.terms else ())
+        searched = table.c["name", "payload"] if wanted.terms else ()
+        query = sa.select(table.c.id, state_of(self.tables, table).label("state"), *searched)
         return self._scan(query, table, wanted, MAX_ROWS_PER_READ, ascending=True)
 
-    def _scan(self, query: Query, table: sa.Table, wanted: JobFilter, size: int, *, ascending: bool) -> Iterator[sa.RowMapping]:
+    def _scan(
+        self, query: Query, table: sa.Table, wanted: JobFilter, size: int, *, ascending: bool
+    ) -> Iterator[sa.RowMapping]:
         """
         Find ids first, then read their rows: a scan is much slower if it has to carry all columns.
         """
@@ -241,10 +265,12 @@ class Search:
         finding = sa.select(id).where(*where)
         if table is self.tables.jobs and wanted.key is None:
             where = replace(wanted, queue=None).conditions(self.tables, table)
-            if wanted.queue is not None:  # COALESCE keeps SQLite from sorting the queue's whole range of the claim index
+            if wanted.queue is not None:
+                # COALESCE keeps SQLite from sorting the queue's whole range of the claim index.
                 where.append(sa.func.coalesce(table.c.queue, "") == wanted.queue)
             candidates = self.read(partial(self._probe, wanted))
-            finding = by_primary_key(sa.select(id).where(*where, sa.true() if candidates is None else id.in_(candidates)), table)
+            is_candidate = sa.true() if candidates is None else id.in_(candidates)
+            finding = by_primary_key(sa.select(id).where(*where, is_candidate), table)
 
         def read_page(page: Query, connection: sa.Connection) -> tuple[Sequence[int], Sequence[sa.RowMapping]]:
             ids = connection.scalars(page).all()
@@ -262,7 +288,9 @@ class Search:
 
     def _probe(self, wanted: JobFilter, connection: sa.Connection) -> list[int] | None:
         """
-        The ids in the wanted queue and state if they are few, from the claim index. By id, one running job is behind the whole backlog.
+        Read the ids in the wanted queue and state from the claim index. None unless they are few.
+
+        A scan by id could pass the whole backlog to find one running job.
         """
         tables = self.tables
         state = "queued" if wanted.state == "all" else wanted.state
@@ -273,8 +301,9 @@ class Search:
             return None
         ids: list[int] = []
         for lane in lanes:
-            query = sa.select(tables.jobs.c.id).where(*in_lane(tables, lane), in_state(tables, state)).order_by(tables.jobs.c.available_at)
-            ids += connection.scalars(by_ready_index(query.limit(MAX_PROBED_JOBS + 1), tables))
+            query = sa.select(tables.jobs.c.id).where(*in_lane(tables, lane), in_state(tables, state))
+            query = query.order_by(tables.jobs.c.available_at).limit(MAX_PROBED_JOBS + 1)
+            ids += connection.scalars(by_ready_index(query, tables))
             if len(ids) > MAX_PROBED_JOBS:
                 return None
         return ids

@@ -1,5 +1,7 @@
 """
-Searching by argument. LIKE finds candidates and Python confirms them: JSON functions would parse every row, and fail on a damaged one.
+Searching by argument.
+
+LIKE finds candidates and Python confirms them: JSON functions would parse every row, and fail on a damaged one.
 """
 
 from __future__ import annotations
@@ -30,7 +32,10 @@ TOKEN = re.compile(r"""(?:([\w.-]+)\s*=\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))"
 @dataclass(frozen=True, slots=True)
 class Term:
     """
-    One of `values` occurs in a job's arguments at any depth, under `key` if there is one. Or `word` is its id or a part of its name.
+    One term of a search.
+
+    It matches if one of `values` occurs in a job's arguments at any depth, under `key` if there is one, or if `word` is
+    the job's id or a part of its name.
     """
 
     key: str | None
@@ -56,7 +61,7 @@ class Term:
         if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
             return sa.and_(sa.true(), *key)
         texts = [json.dumps(value).removesuffix(".0") for value in self.values]
-        # The first test rules out most rows. The others keep 1 from making a candidate of 21 and 100.
+        # `quick` rules out most rows. `whole` keeps a search for 1 from matching 21 and 100.
         whole = [has(text) for text in texts if text.startswith('"')]
         whole += [
             sa.or_(*(has(start + text) for start in ":[, ")) & sa.or_(*(has(text + end) for end in ",}]. \n"))
@@ -80,14 +85,16 @@ class Term:
 
 def name_contains(table: sa.Table, part: str) -> sa.ColumnElement[bool]:
     """
-    In any letter case. MySQL refuses to compare the ASCII column with other characters.
+    A case-insensitive match on the job name.
+
+    Invalid characters match nothing: MySQL refuses to compare them with the ASCII column.
     """
     return table.c.name.icontains(part, autoescape=True) if JOB_NAME.fullmatch(part) else sa.false()
 
 
 def parse_search(text: str) -> tuple[Term, ...]:
     """
-    Read what somebody has typed: `receipt order_id=4711 city="New York"`.
+    Parse a search such as `receipt order_id=4711 city="New York"`.
     """
     terms = []
     for key, double_quoted, single_quoted, bare in TOKEN.findall(check_search_text(text, "search")):
@@ -105,13 +112,19 @@ def argument_terms(arguments: object) -> tuple[Term, ...]:
     """
     Terms for values by name, which are encoded as a push would encode them.
     """
-    if not isinstance(arguments, Mapping) or len(arguments) > MAX_TERMS or not all(isinstance(name, str) for name in arguments):
+    if (
+        not isinstance(arguments, Mapping)
+        or len(arguments) > MAX_TERMS
+        or not all(isinstance(name, str) for name in arguments)
+    ):
         raise OptionError(f'arguments must be a dict of at most {MAX_TERMS} values by name, as in {{"order_id": 7}}')
     return tuple(Term(name, _encodings(name, value)) for name, value in arguments.items())
 
 
 def check_search_text(text: object, name: str) -> str:
     """
+    Validate a text to search for, and return it.
+
     Raises:
         OptionError: not a string that every database can compare.
     """
@@ -122,10 +135,12 @@ def check_search_text(text: object, name: str) -> str:
 
 def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     """
-    The value as it is stored with an annotation of its type, and without one. They differ in the order of a set, for example.
+    The value as it is stored with an annotation of its type, and without one.
+
+    They differ in the order of a set, for example.
     """
     found = []
-    refusal = ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry")
+    refusal = ArgumentError(f"arguments: {name} is a {type(value).__name__}, which cannot be serialized to JSON")
     for annotation in (object, type(value)):
         try:
             found.append(split(Serializer(f"arguments: {name}", annotation).encode(value))[0])

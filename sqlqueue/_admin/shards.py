@@ -20,9 +20,10 @@ PATIENCE = 2 * COUNT_TIME_LIMIT + 1  # less than the 10 s after which Prometheus
 
 def ask_shards(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | Exception]:
     """
-    The answer of each shard, or its error. One that is down delays it by a few seconds at most.
+    Return each shard's answer or error. A shard that is down delays the call by a few seconds at most.
     """
-    answers: dict[str, T | Exception] = dict.fromkeys(names, UnusableDatabase(f"the database has not answered within {PATIENCE:g} s"))
+    timeout = UnusableDatabase(f"the database has not answered within {PATIENCE:g} s")
+    answers: dict[str, T | Exception] = dict.fromkeys(names, timeout)
 
     def run(name: str) -> None:
         try:

@@ -1,5 +1,5 @@
 """
-The words for the states of a job, and the SQL behind each.
+The names of the job states, and the SQL condition for each.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ STATE_FILTERS = (*STATES, "finished", "all", *QUEUED_FILTERS[len(QUEUED) :])
 
 def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:
     """
-    The state in lower case.
+    Validate a state, and return it in lower case.
 
     Raises:
         OptionError: it is none of these.
@@ -53,7 +53,7 @@ def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:
 
 def backs_off(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
     """
-    Whether a job that is due later waits for its next attempt. One that its handler has suspended does not, whatever it has used before.
+    Whether a job that is due later waits for a retry. A suspended job does not, even if it has used attempts.
     """
     marks = [wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)]
     return sa.and_(jobs.c.attempts > 0, waits_for(jobs).is_(None) | waits_for(jobs).not_in(marks))

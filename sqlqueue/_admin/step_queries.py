@@ -1,5 +1,5 @@
 """
-The steps of a job, and the signals that no job has taken, for people.
+Reports on the steps of a job, and on the signals that no job has taken.
 """
 
 from __future__ import annotations
@@ -55,20 +55,27 @@ class SignalInfo:
 
 def list_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[StepInfo, ...]:
     """
-    The oldest first.
+    List a job's steps, the oldest first.
     """
     steps = tables.steps.c
-    query = sa.select(*steps["name", "kind", "state", "error", "started_at", "ended_at", "due_at"], steps.batch_id.label("batch"))
+    columns = steps["name", "kind", "state", "error", "started_at", "ended_at", "due_at"]
+    query = sa.select(*columns, steps.batch_id.label("batch"))
     query = query.where(steps.job_id == job_id, steps.kind != Kind.CHILD.value).order_by(steps.id)
     rows = connection.execute(query).mappings() if has_v4(connection, tables) else ()
-    return tuple(StepInfo(**{**row, "name": read_name(row["name"]), "error": _error(row["kind"], row["error"])}) for row in rows)
+    return tuple(
+        StepInfo(**{**row, "name": read_name(row["name"]), "error": _error(row["kind"], row["error"])}) for row in rows
+    )
 
 
 def untaken_signals(connection: sa.Connection, tables: Tables, limit: int) -> list[SignalInfo]:
     signals = tables.signals.c
-    query = sa.select(signals.name, signals.sent_at, signals.expires_at, signals.job_id).where(signals.state == SENT, is_in_force(tables))
+    query = sa.select(signals.name, signals.sent_at, signals.expires_at, signals.job_id)
+    query = query.where(signals.state == SENT, is_in_force(tables))
     rows = connection.execute(query.order_by(signals.sent_at).limit(limit)) if has_v4(connection, tables) else ()
-    return [SignalInfo(key=read_name(name), sent_at=sent_at, expires_at=expires_at, job=job) for name, sent_at, expires_at, job in rows]
+    return [
+        SignalInfo(key=read_name(name), sent_at=sent_at, expires_at=expires_at, job=job)
+        for name, sent_at, expires_at, job in rows
+    ]
 
 
 def _error(kind: str, text: str | None) -> str | None:

@@ -1,5 +1,5 @@
 """
-Deletes expired signals, and does what workers and commands of earlier releases leave undone, which know no steps.
+Deletes expired signals, and cleans up after workers and commands of releases that predate steps.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ __all__ = ["StepSweeps"]
 
 class StepSweeps:
     """
-    Each call reads one page of each table, and the next call goes on from there. So its cost does not grow with the jobs that wait.
+    Sweeps one page of each table per call, so the cost does not grow with the number of waiting jobs.
     """
 
     def __init__(self, database: QueueDatabase) -> None:
@@ -33,7 +33,7 @@ class StepSweeps:
 
     def run(self) -> bool:
         """
-        Returns whether more is left to do at once.
+        Sweep the next pages. Returns whether to call again at once.
         """
         tables = self._database.tables
         if not self._database.read(partial(has_v4, tables=tables)):
@@ -41,16 +41,19 @@ class StepSweeps:
         steps = tables.steps.c
         signals = tables.signals.c
         expired = sa.select(signals.expires_at, signals.key).where(signals.expires_at <= now())
-        return any(
-            [
-                self._sweep(sa.select(steps.job_id).distinct(), without_jobs, delete_steps),
-                self._sweep(sa.select(steps.batch_id).where(steps.member == 0), _finished, wake_parents),
-                self._sweep(expired, lambda connection, tables, keys: keys, delete_expired_signals),
-            ]
-        )
+        has_more = [
+            self._sweep(sa.select(steps.job_id).distinct(), without_jobs, delete_steps),
+            self._sweep(sa.select(steps.batch_id).where(steps.member == 0), _finished, wake_parents),
+            self._sweep(expired, lambda connection, tables, keys: keys, delete_expired_signals),
+        ]
+        return any(has_more)
 
-    def _sweep(self, query: Query, choose: Callable[..., Any], change: Callable[[sa.Connection, Tables, list[Any]], object]) -> bool:
+    def _sweep(
+        self, query: Query, choose: Callable[..., Any], change: Callable[[sa.Connection, Tables, list[Any]], object]
+    ) -> bool:
         """
+        Read the query's next page, and apply `change` to the values that `choose` selects.
+
         Args:
             query: is read in the order of its first column. The functions get the values of its last.
         """
@@ -58,7 +61,8 @@ class StepSweeps:
         column = query.selected_columns[0]
 
         def read(connection: sa.Connection) -> tuple[Sequence[sa.Row[Any]], list[Any]]:
-            rest = query if (position := self._positions.get(column.name)) is None else query.where(column >= position)
+            position = self._positions.get(column.name)
+            rest = query if position is None else query.where(column >= position)
             rows = connection.execute(rest.order_by(column).limit(MAX_IDS_PER_STATEMENT)).all()
             return rows, sorted(choose(connection, tables, [row[-1] for row in rows])) if rows else []
 

@@ -31,18 +31,22 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
     reasons = []
     if job.queue in paused_queues(list_controls(connection, tables)):
         reasons.append(f"the queue {job.queue} is paused")
-    if not any(worker.alive and job.queue in (worker.queues or (job.queue,)) for worker in list_workers(connection, tables)):
+    workers = list_workers(connection, tables)
+    if not any(worker.alive and (not worker.queues or job.queue in worker.queues) for worker in workers):
         reasons.append(f"no live worker takes jobs from the queue {job.queue}")
     stops = stopped_batches(connection, tables, [job.batch]) if isinstance(job.batch, int) else {}
     if job.batch in stops and stops[job.batch].skips_row(row["attempts"], row["last_error"], row["headers"]):
         reasons.append(f"batch {job.batch} was cancelled or has stopped, so the job will be skipped")
-    shows_keys = job.arguments is not None and HIDDEN not in job.arguments.values()  # a key may hold the value of any argument
+    # A key may hold the value of any argument.
+    shows_keys = job.arguments is not None and HIDDEN not in job.arguments.values()
     blockers = find_blockers(connection, tables, row, is_parked=job.state == "blocked", shows_keys=shows_keys)
     reasons += [blocker.reason for blocker in blockers]
     if (own := _own_reason(row, job, is_blocked=bool(blockers))) is not None:
         reasons.append(own)
     blocked_by = next((blocker.job for blocker in blockers if blocker.job), None)
-    return replace(job, why_waiting=tuple(reasons) or ("it is due, and waits for a worker to have a free slot",), blocked_by=blocked_by)
+    if not reasons:
+        reasons.append("it is due, and waits for a worker to have a free slot")
+    return replace(job, why_waiting=tuple(reasons), blocked_by=blocked_by)
 
 
 def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str | None:
@@ -55,8 +59,9 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
     if job.available_at is None:
         return None if is_blocked else "it is parked, and waits for another job to end"
     until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"
-    if kind == "wait" and (waits := [step for step in job.steps if step.kind == what and step.ended_at is None]):
-        return f"it {describe_wait(waits[-1])}"
     if kind == "wait":
-        return f"a {what} holds it back until {until}"
-    return f"it backs off until {until} after attempt {job.attempts}" if job.state == "retrying" else f"it is delayed until {until}"
+        waits = [step for step in job.steps if step.kind == what and step.ended_at is None]
+        return f"it {describe_wait(waits[-1])}" if waits else f"a {what} holds it back until {until}"
+    if job.state == "retrying":
+        return f"it backs off until {until} after attempt {job.attempts}"
+    return f"it is delayed until {until}"

@@ -39,7 +39,7 @@ DEAD_AFTER = 600.0  # seconds after which the row is deleted
 @dataclass(frozen=True, slots=True)
 class WorkerInfo:
     """
-    A worker that is running, as it has written itself down.
+    A worker, as recorded in the workers table.
     """
 
     name: str
@@ -51,18 +51,20 @@ class WorkerInfo:
     since: datetime
     """When it was started."""
     heartbeat: datetime
-    """When it was last heard of. A live worker writes this every 10 seconds; one that was killed is listed for ten more minutes."""
+    """Its last heartbeat. A live worker writes one every 10 seconds; a killed one is listed for ten more minutes."""
     running: Mapping[int, str]
     """The jobs that it ran at that moment: their names by their ids, the oldest run first, at most 100."""
     ended: int
     """How many runs had ended by then."""
     alive: bool
-    """Whether it was heard of within the last minute."""
+    """Whether it has written a heartbeat within the last minute."""
     trouble: str | None = None
     """Why it has been unable to claim, renew or settle for 45 seconds, although it is alive. None if it is healthy."""
 
 
-def register_worker(connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], *, asleep: bool = False) -> None:
+def register_worker(
+    connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], *, asleep: bool = False
+) -> None:
     """
     Insert the row of a worker, unless it is there.
     """
@@ -78,16 +80,19 @@ def register_worker(connection: sa.Connection, tables: Tables, name: str, queues
     database_of(connection.dialect).insert_if_absent(connection, tables.workers, values)
 
 
-def write_heartbeat(connection: sa.Connection, tables: Tables, name: str, running: Mapping[int, str], ended: int) -> bool:
+def write_heartbeat(
+    connection: sa.Connection, tables: Tables, name: str, running: Mapping[int, str], ended: int
+) -> bool:
     """
     Record that a worker is alive, what it runs, and how many runs have ended. Returns False if its row is gone.
     """
-    return connection.execute(_heartbeat(tables), {"worker": name, "jobs": json.dumps(running), "runs": ended}).rowcount > 0
+    values = {"worker": name, "jobs": json.dumps(running), "runs": ended}
+    return connection.execute(_heartbeat(tables), values).rowcount > 0
 
 
 def set_asleep(connection: sa.Connection, tables: Tables, name: str, *, asleep: bool) -> None:
     """
-    Say whether pushes have to wake a worker.
+    Record whether pushes have to wake a worker.
     """
     connection.execute(_asleep(tables), {"worker": name, "is_asleep": asleep})
 
@@ -119,12 +124,14 @@ def delete_dead_worker(connection: sa.Connection, tables: Tables, name: str) -> 
 
 def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     """
-    All workers, the one that was started first at the beginning.
+    List all workers, the oldest first.
     """
     workers = tables.workers.c
     controls = tables.controls.c
-    troubles = {row.name: row.value for row in connection.execute(sa.select(tables.controls).where(controls.name.like(f"{TROUBLE}%")))}
-    same = (workers.id, workers.queues, workers.version, workers.since, workers.heartbeat, workers.running, workers.ended)
+    reported = sa.select(tables.controls).where(controls.name.like(f"{TROUBLE}%"))
+    troubles = {row.name: row.value for row in connection.execute(reported)}
+    columns = workers["id", "queues", "version", "since", "heartbeat", "running", "ended"]
+    query = sa.select(*columns, _alive(tables).label("alive")).order_by(workers.since, workers.id)
     return [
         WorkerInfo(
             name=row.id,
@@ -137,7 +144,7 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
             trouble=troubles.get(TROUBLE + row.id),
             running={int(id): name for id, name in json.loads(row.running or "{}").items()},
         )
-        for row in connection.execute(sa.select(*same, _alive(tables).label("alive")).order_by(workers.since, workers.id))
+        for row in connection.execute(query)
     ]
 
 

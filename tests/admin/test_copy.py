@@ -107,7 +107,7 @@ def test_a_copy_that_is_killed_goes_on(old: Queue, url: str, fresh_database: Dat
 def test_a_target_with_jobs_of_its_own_is_refused(url: str, queue: Queue, database: Database) -> None:
     with queue.begin() as session:
         queue.push_named(session, "a", {})
-    assert refused(1, "copy", url, database.url) == ("the target has jobs of its own: only an empty queue can take those of another one")
+    assert refused(1, "copy", url, database.url) == ("the target has jobs of its own: you can only copy into an empty queue")
 
 
 def use_ids(url):
