@@ -38,9 +38,16 @@ class Admitted:
 
 
 def admit(
-    transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById, *, has_surplus: bool = False
+    transition: Transition,
+    request: ClaimRequest,
+    candidates: list[Candidate],
+    take_by_id: TakeById,
+    *,
+    has_surplus: bool = False,
 ) -> Admitted:
     """
+    Decide which candidates run, which are parked, and which are put back.
+
     Args:
         take_by_id: leases and screens more jobs, which join a chunk.
         has_surplus: the search has asked for more rows than the claim wants.
@@ -49,7 +56,8 @@ def admit(
     admission = transition.admission
     if request.find_limits is not None:
         request.find_limits(admitted.deliveries)
-    admission.lock(waiting := gated(admitted.deliveries))
+    waiting = gated(admitted.deliveries)
+    admission.lock(waiting)
     if waiting or has_surplus or request.chunk_sizes:
         admitted = _choose(transition, request, candidates, take_by_id)
     if admitted.surplus:
@@ -63,7 +71,9 @@ def admit(
 
 def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_full: bool) -> list[Delivery]:
     """
-    Without a transaction: the jobs that wait for no other. None if a backlog may call for fair keys or weighted queues to take turns.
+    Admit the jobs that wait for no other job, without a transaction.
+
+    Admits nothing if there may be a backlog in which fair keys or weighted queues have to take turns.
     """
     deliveries = [job.delivery for job in candidates]
     if is_full and request.limit > 1 and deliveries and (deliveries[0].fair_key is not None or request.weights):
@@ -73,7 +83,9 @@ def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_
     return [job for job in deliveries if not job.is_gated]
 
 
-def _choose(transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById) -> Admitted:
+def _choose(
+    transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById
+) -> Admitted:
     admitted = Admitted([])
     admission = transition.admission
 
@@ -101,14 +113,19 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
             admitted.surplus.append(job)
             left_out.add(job.id)
         else:
-            taken = chunker.add(job, starts_at_once=runs < request.limit, room=room, decided=left_out) if is_chunked else [job]
+            if is_chunked:
+                taken = chunker.add(job, starts_at_once=runs < request.limit, room=room, decided=left_out)
+            else:
+                taken = [job]
             admitted.deliveries += [member.delivery for member in taken]
             admission.admit(delivery)
             runs += not joins
     return admitted
 
 
-def _free_keys_at_start(transition: Transition, candidates: Sequence[Candidate], deliveries: Sequence[Delivery]) -> None:
+def _free_keys_at_start(
+    transition: Transition, candidates: Sequence[Candidate], deliveries: Sequence[Delivery]
+) -> None:
     starting = {job.id: job for job in deliveries if job.until_started}
     keyed = [(job.id, str(job.row.unique_key)) for job in candidates if job.id in starting]
     free_keys_at_start(transition.connection, transition.tables, keyed, starting=True)

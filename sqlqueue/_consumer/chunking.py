@@ -1,5 +1,5 @@
 """
-Puts the jobs of chunked handlers together at their claim.
+Groups the jobs of chunked handlers into chunks when they are claimed.
 """
 
 from __future__ import annotations
@@ -32,18 +32,24 @@ def fill_filters(
     The filters that fill a chunk for each chunked job among the candidates from `start` on, as far as one claim may.
 
     Args:
-        candidates: of the claim. They grow between two filters.
+        candidates: the claim's candidates. The list grows between two filters.
         has_lookahead: jobs that can be blocked probably are, so they get no chunk.
     """
     sizes = request.chunk_sizes
-    leading = [job.row for job in candidates[start:] if job.row.name in sizes and not (has_lookahead and job.delivery.is_gated)]
+    leading = [
+        job.row for job in candidates[start:] if job.row.name in sizes and not (has_lookahead and job.delivery.is_gated)
+    ]
     for name, count in Counter(row.name for row in leading).items():
         # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
         largest = max(len(str(row.payload).encode()) for row in leading if row.name == name)
         max_bytes = max(MAX_PREFETCH_BYTES, 1 << largest.bit_length())
-        size = sizes[name] if max_bytes == MAX_PREFETCH_BYTES else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
+        size = sizes[name]
+        if max_bytes != MAX_PREFETCH_BYTES:
+            size = min(size, max(MAX_CHUNK_BYTES // max_bytes, 1))
         room = min(MAX_JOBS_PER_CLAIM, request.max_jobs) - len(candidates) + count
-        if (more := (min(count, room // size) * size or room) - count) > 0:
+        in_full_chunks = min(count, room // size) * size
+        more = (in_full_chunks or room) - count
+        if more > 0:
             yield replace(wanted, limit=more, name=name, max_bytes=max_bytes)
 
 
@@ -86,7 +92,7 @@ class Chunker:
 
     def has_room_for(self, job: Candidate) -> bool:
         """
-        Whether a job fits into a chunk that has been begun.
+        Whether a job fits into an open chunk.
         """
         chunk = self._open.get((job.delivery.name, job.delivery.queue))
         return chunk is not None and chunk.fits(job)
@@ -96,7 +102,7 @@ class Chunker:
         Put a job into a chunk, and with it those that follow it at its gate. Returns them all.
 
         Args:
-            starts_at_once: a new chunk would.
+            starts_at_once: whether a new chunk would start without waiting in memory.
             room: how many more jobs the claim may take.
             decided: the ids of jobs that the claim has parked or put back.
         """
@@ -107,13 +113,16 @@ class Chunker:
         chunk = self._open[delivery.name, delivery.queue]
         chunk.add(job)
         added = [job]
-        if delivery.is_gated and (count := min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)) > 0:
+        count = 0
+        if delivery.is_gated:
+            count = min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)
+        if count > 0:
             for id in takewhile(lambda id: id not in decided, self._lease_followers(job, count, chunk.bytes_left)):
                 follower = self._leased.get(id)
-                # One that is locked elsewhere, or has been replaced meanwhile, ends the run.
-                if follower is None or _kind(follower.delivery) != _kind(delivery) or keys_of(follower.delivery) != keys_of(delivery):
+                # Stop at a follower that is locked elsewhere, or has been replaced meanwhile.
+                if follower is None or _kind(follower.delivery) != _kind(delivery):
                     break
-                if not chunk.fits(follower):
+                if keys_of(follower.delivery) != keys_of(delivery) or not chunk.fits(follower):
                     break
                 chunk.add(follower)
                 added.append(follower)
@@ -122,14 +131,19 @@ class Chunker:
 
     def _ends_run(self, first: Candidate, headers: str | None, batch: int | None) -> bool:
         """
-        Whether a job with such a context would need a transaction of its own. The commit before it ends the turn, so it could not run.
+        Whether a follower with these headers and this batch would need a transaction of its own.
+
+        Such a follower could not run, because the previous commit ends the turn.
         """
         registry = self._transition.registry
         name = first.delivery.name
-        if (headers, batch) == (first.row.headers, first.row.batch_id) or registry.find(name).signature.session_type is None:
+        if (headers, batch) == (first.row.headers, first.row.batch_id):
+            return False
+        if registry.find(name).signature.session_type is None:
             return False
         try:
-            own, other = (significant_headers(from_json(text or "{}")) for text in (first.row.headers, headers))
+            own = significant_headers(from_json(first.row.headers or "{}"))
+            other = significant_headers(from_json(headers or "{}"))
         except ArgumentError:  # a damaged row
             return True
         return (own, first.row.batch_id) != (other, batch) and registry.shows_context(name, first.delivery.queue)
@@ -139,7 +153,7 @@ class Chunker:
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
         """
         delivery = job.delivery
-        ids = list[int]()
+        ids: list[int] = []
         for row in self._transition.admission.followers(delivery, count):
             bytes_left -= row.size
             if _kind(row) != _kind(delivery) or bytes_left < 0 or self._ends_run(job, row.headers, row.batch_id):
@@ -155,7 +169,10 @@ _kind = attrgetter("name", "queue", "priority")
 
 def _runs_alone(job: Candidate) -> bool:
     """
-    A job that has lost attempts to dying workers may be what kills them, or may have shared a chunk with it. Its last attempt is its own.
+    Whether a job gets a chunk to itself, because it has lost attempts to dying workers and this is its last.
+
+    The job may be what kills the workers, or may only have shared a chunk with the job that does.
     """
     delivery = job.delivery
-    return delivery.attempt > 1 and delivery.last_attempt and (delivery.reclaimed_from is not None or delivery.last_error is None)
+    has_lost_worker = delivery.reclaimed_from is not None or delivery.last_error is None
+    return delivery.attempt > 1 and delivery.last_attempt and has_lost_worker

@@ -55,27 +55,37 @@ class Claim:
                 self.screening.screen(step.lane, rows, lease)
             else:
                 undo_lease(self._transition.connection, self._transition.tables, rows)
-        self.admitted = admit(self._transition, self._request, search.in_order(), self._take_by_id, has_surplus=search.has_surplus)
+        self.admitted = admit(
+            self._transition, self._request, search.in_order(), self._take_by_id, has_surplus=search.has_surplus
+        )
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """
-        Take the jobs in these lanes for which a settlement has made room, with their followers. That saves them being unparked and claimed.
+        Take the jobs in these lanes for which a settlement has made room, with their followers.
+
+        That saves them being unparked and claimed.
         """
         transition = self._transition
         request = self._request
         ids = transition.admission.successors()[: request.limit + request.prefetch]
-        for lane in lanes if ids else ():
-            self._take_waiting(lane, ids)
+        if ids:
+            for lane in lanes:
+                self._take_waiting(lane, ids)
         self.admitted = admit(transition, request, sorted(self.screening.candidates), self._take_by_id)
-        if len(leads := self.admitted.deliveries) <= request.max_series:
-            leads += [job for lead in leads for job in lease_followers(transition, request, lead, self._take_waiting)]
+        deliveries = self.admitted.deliveries
+        if len(deliveries) <= request.max_series:
+            for lead in list(deliveries):
+                deliveries += lease_followers(transition, request, lead, self._take_waiting)
 
     def take_announced(self, lane: Lane, wanted: ClaimFilter) -> tuple[list[Delivery], list[ClaimedRow]]:
         """
-        Claim with a single statement, outside a transaction. Also returns the rows that would need one, for the caller to put back.
+        Claim with a single statement, outside a transaction.
+
+        Returns the deliveries, and the rows that would need a transaction. The caller has to put those back.
         """
         rows, lease = self._lease(wanted)
-        deliveries = admit_ungated(self._request, self.screening.runnable(lane, rows, lease), is_full=len(rows) == wanted.limit)
+        candidates = self.screening.runnable(lane, rows, lease)
+        deliveries = admit_ungated(self._request, candidates, is_full=len(rows) == wanted.limit)
         taken = {job.id for job in deliveries}
         return deliveries, [row for row in rows if row.id not in taken]
 
@@ -85,8 +95,10 @@ class Claim:
         return self.screening.screen(lane, rows, lease)
 
     def _take_by_id(self, lane: Lane, ids: list[int]) -> list[Candidate]:
-        return self.screening.screen(lane, *self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids)))
+        rows, lease = self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids))
+        return self.screening.screen(lane, rows, lease)
 
     def _lease(self, wanted: ClaimFilter) -> tuple[list[ClaimedRow], Lease]:
         lease = Lease(self._token, self._request.worker, self._request.lease, self._clock(), self._clock)
-        return lease_due(self._transition.connection, self._transition.tables, lease, self.screening.narrow(wanted)), lease
+        rows = lease_due(self._transition.connection, self._transition.tables, lease, self.screening.narrow(wanted))
+        return rows, lease

@@ -27,14 +27,18 @@ __all__ = ["Consumer", "host_name"]
 
 class Consumer:
     """
-    Wires the parts around what one consumer remembers.
+    Builds the parts that claim and settle, and the state that they share.
 
     Args:
         clock: monotonic, in seconds.
     """
 
     def __init__(
-        self, database: QueueDatabase, registry: Registry, listeners: Listeners, clock: Callable[[], float] = time.monotonic
+        self,
+        database: QueueDatabase,
+        registry: Registry,
+        listeners: Listeners,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.finder = finder = Finder(database, registry.held_queues, clock)
         self.locked = locked = LockedKeys(database, clock)

@@ -1,5 +1,5 @@
 """
-Claiming and settling by hand, for one's own loop instead of a worker.
+Claiming and settling by hand, for applications that run their own loop instead of a worker.
 """
 
 from __future__ import annotations
@@ -61,7 +61,8 @@ class Deliveries:
         """
         Forget what is known about the rows, for another database.
         """
-        self._clock, self._repair_at = clock, clock() + REPAIR_INTERVAL
+        self._clock = clock
+        self._repair_at = clock() + REPAIR_INTERVAL
         self.consumer = Consumer(self._database, self._registry, self._listeners, clock)
 
     def follow_up(self, work: FollowUp) -> bool:
@@ -76,7 +77,7 @@ class Deliveries:
         wait: float | timedelta = 0,
     ) -> list[Delivery]:
         """
-        Take ready jobs, for one's own loop instead of a worker.
+        Claim due jobs, and wait up to `wait` if there are none.
         """
         names = check_queues(queues)
         weights = check_weights(queues)
@@ -86,7 +87,9 @@ class Deliveries:
         pause = 0.01
         while True:
             never_rerun = self._registry.not_repeated()
-            request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True, weights=weights)
+            request = ClaimRequest(
+                names, limit, length, host_name(), never_rerun=never_rerun, starting=True, weights=weights
+            )
             claimed = self._claim(request)
             deliveries = [delivery for delivery in claimed if self._decrypt(delivery)]
             # Look behind jobs that cannot be decrypted, but only until the first of them are due again.
@@ -100,22 +103,25 @@ class Deliveries:
 
     def _claim(self, request: ClaimRequest) -> list[Delivery]:
         """
-        Claim, and repair stalls as a worker would: there may be none.
+        Claim, and repair stalls as a worker would, because the application may run no worker.
         """
         if self._clock() > self._repair_at:
             self._repair_at = self._clock() + REPAIR_INTERVAL
             self.consumer.repairs.repair()
         deliveries = self.consumer.source.claim(request)
-        return self.consumer.source.claim(request) if not deliveries and self.consumer.repairs.repair() else deliveries
+        if not deliveries and self.consumer.repairs.repair():
+            return self.consumer.source.claim(request)
+        return deliveries
 
     def _decrypt(self, delivery: Delivery) -> bool:
         """
-        Returns False if the job has been settled instead, as a worker would have done.
+        Decrypt the payload. If that fails, settle the job as a worker would, and return False.
         """
         try:
             delivery.payload = self._registry.keyring.decrypt(delivery.payload)
         except (MissingKey, TamperedValue) as error:
-            outcome = judge_undecrypted(held := HeldJob(delivery, delivery.claimed_at), error)
+            held = HeldJob(delivery, delivery.claimed_at)
+            outcome = judge_undecrypted(held, error)
             with suppress(StaleDelivery):
                 self._settle("release", delivery, outcome, held.report)
             return False
@@ -127,14 +133,20 @@ class Deliveries:
         """
         self._settle("complete", delivery, DONE)
 
-    def release(self, delivery: Delivery, *, delay: float | timedelta = 0, error: BaseException | str | None = None) -> None:
+    def release(
+        self, delivery: Delivery, *, delay: float | timedelta = 0, error: BaseException | str | None = None
+    ) -> None:
         """
-        Put the job back, due in `delay` seconds. With an error this was an attempt, without one the attempt is given back.
+        Put the job back, due in `delay` seconds.
+
+        With an error this was an attempt, without one the attempt is given back.
         """
         failure = None if error is None else self._failure(delivery, error)
         status = Status.RELEASED if failure is None else Status.RETRYING
         outcome = Outcome(status, seconds(delay, "delay", maximum=MAX_RELEASE_DELAY), failure)
-        report = NO_REPORT if delivery.batch is None else RunReport(findings=delivery.findings._replace(has_started=True))
+        report = NO_REPORT
+        if delivery.batch is not None:
+            report = RunReport(findings=delivery.findings._replace(has_started=True))
         self._settle("release", delivery, fail_if_too_late(delivery, outcome), report)
 
     def fail(self, delivery: Delivery, error: BaseException | str) -> None:
@@ -173,7 +185,9 @@ class Deliveries:
                 self._listeners.emit_outcome(delivery, host_name(), outcome, lost=True)
                 raise StaleDelivery(operation, delivery.id)
             if self._clock() > until:
-                raise LockTimeout(f"cannot {operation} job {delivery.id}: another transaction holds its row or its unique key")
+                raise LockTimeout(
+                    f"cannot {operation} job {delivery.id}: another transaction holds its row or its unique key"
+                )
             time.sleep(LOCKED_ROW_PAUSE)
 
     def _failure(self, delivery: Delivery, error: BaseException | str) -> Failure:
@@ -190,10 +204,13 @@ def check_weights(queues: Queues) -> dict[str, int]:
     Return the weights of the queues by name, if they have any.
 
     Raises:
-        OptionError: a weight is no integer from 1 to 1000.
+        OptionError: a weight is not an integer from 1 to 1000.
     """
     weights = queues if isinstance(queues, Mapping) else {}
-    return {name: check_integer(weight, f"queues: the weight of {name}", most=MAX_WEIGHT) for name, weight in weights.items()}
+    return {
+        name: check_integer(weight, f"queues: the weight of {name}", most=MAX_WEIGHT)
+        for name, weight in weights.items()
+    }
 
 
 def check_queues(queues: Queues) -> tuple[str, ...]:
@@ -201,7 +218,7 @@ def check_queues(queues: Queues) -> tuple[str, ...]:
     Return the names of the queues. An empty tuple stands for all queues.
 
     Raises:
-        OptionError: no queue, a name that is not one, or one that is named twice.
+        OptionError: the list is empty, or a name is invalid or appears twice.
     """
     if queues is None:
         return ()
@@ -211,12 +228,15 @@ def check_queues(queues: Queues) -> tuple[str, ...]:
     if not names:
         raise OptionError("queues must have at least one name")
     if len(set(names)) != len(names):
-        raise OptionError(f"queues must not name {next(name for name in names if names.count(name) > 1)} twice")
+        duplicate = next(name for name in names if names.count(name) > 1)
+        raise OptionError(f"queues must not name {duplicate} twice")
     return names
 
 
 def check_lease(lease: float | timedelta | None) -> float:
     """
+    Return the length of a lease in seconds.
+
     Raises:
         OptionError: not a duration from 1 second to a day.
     """

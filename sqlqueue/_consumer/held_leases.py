@@ -34,7 +34,7 @@ class Notes(NamedTuple):
 
     progress: Mapping[int, Progress]
     started: Mapping[int, float]
-    """By `clock`. A start is stored with the progress, and replaces it."""
+    """Start times, measured by `clock`. They share a column with the progress, and overwrite it."""
     clock: Callable[[], float] = time.monotonic
 
 
@@ -42,13 +42,19 @@ NO_NOTES = Notes({}, {})
 
 
 def renew_leases(
-    database: QueueDatabase, leases: Sequence[tuple[int, str]], seconds: float, notes: Notes = NO_NOTES, leads: Mapping[int, int] = {}
+    database: QueueDatabase,
+    leases: Sequence[tuple[int, str]],
+    seconds: float,
+    notes: Notes = NO_NOTES,
+    leads: Mapping[int, int] = {},
 ) -> tuple[set[int], set[int]]:
     """
-    Extend at most 500 leases, and write their notes. Returns the ids that were extended, and those whose lease is certainly lost.
+    Extend at most 500 leases, and write their notes. Returns the ids that were extended, and those whose lease is
+    certainly lost.
 
     Args:
-        leads: by the ids of the members of series. Such a lease counts as extended only together with the hold of its lead.
+        leads: the lead of each job that is part of a series, by job id. Such a job's lease counts as extended only if
+            its lead's hold was extended too.
     """
 
     def renew(connection: sa.Connection) -> set[int]:

@@ -61,7 +61,9 @@ class JobSource:
 
     def claim(self, request: ClaimRequest) -> list[Delivery]:
         """
-        Take due jobs, in order of precedence. Unless the request is `best_effort`, an empty result means that no job can be claimed.
+        Take due jobs, in order of precedence.
+
+        Unless the request is `best_effort`, an empty result means that no job can be claimed.
         """
         self._writer.return_lost_claims()
         if self._refused:
@@ -81,7 +83,7 @@ class JobSource:
 
     def _claim(self, request: ClaimRequest) -> Claim | None:
         """
-        One transaction. Returns None if nothing is due.
+        Claim in one transaction. Returns None if nothing is due.
         """
         if (plan := self._finder.plan(request)) is None:
             return None
@@ -89,8 +91,10 @@ class JobSource:
 
         def take(connection: sa.Connection) -> tuple[Search, FollowUp]:
             transition = self._transition(connection)
-            claims.append(claim := Claim(transition, request, self._clock))
-            claim.take_due(search := self._finder.search(connection, plan, claim.screening))
+            claim = Claim(transition, request, self._clock)
+            claims.append(claim)
+            search = self._finder.search(connection, plan, claim.screening)
+            claim.take_due(search)
             return search, transition.finish()
 
         try:
@@ -112,7 +116,7 @@ class JobSource:
 
     def _claim_one_by_one(self, request: ClaimRequest, until: float) -> list[Delivery]:
         """
-        Some row cannot be claimed, and takes the others with it. Pass over it for a while, and take the others.
+        Claim single jobs, because some row makes the whole claim fail. That row is then skipped for a while.
         """
         taken: list[Delivery] = []
         max_refused = math.inf if request.best_effort else len(self._refused) + MAX_REFUSED
@@ -124,14 +128,20 @@ class JobSource:
                     break
                 quarantine = max(request.quarantine, quarantine_of(taken))
                 skip = {*request.skip, *self._refused}
-                claim = self._claim(replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=skip, best_effort=False))
+                single = replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=skip, best_effort=False)
+                claim = self._claim(single)
                 if claim is None or not (claim.admitted.deliveries or claim.may_have_more):
                     break
                 taken += claim.admitted.deliveries
             except Exception as error:
                 if first is not None and may_be_of_one_row(error) and len(self._refused) < max_refused:
                     self._refused[first] = self._clock() + REFUSED_PAUSE
-                    log.error("job %d cannot be claimed and is passed over for %g s: %s", first, REFUSED_PAUSE, first_line(error))
+                    log.error(
+                        "job %d cannot be claimed and is passed over for %g s: %s",
+                        first,
+                        REFUSED_PAUSE,
+                        first_line(error),
+                    )
                 elif taken:  # they are ours, and nobody else would run them. The error will show at the next claim.
                     break
                 else:
@@ -149,12 +159,14 @@ class JobSource:
 
         return self._database.read(find)
 
-    def claim_announced(self, connection: sa.Connection, lane: tuple[str, int], request: ClaimRequest) -> list[Delivery]:
+    def claim_announced(
+        self, connection: sa.Connection, lane: tuple[str, int], request: ClaimRequest
+    ) -> list[Delivery]:
         """
         Take jobs of a lane that a notification has named, in one statement on a connection in autocommit.
 
-        If its answer is lost, the jobs come back when the lease ends. So it takes only those that have another attempt then. `claim` takes
-        all others.
+        If its answer is lost, the jobs come back when the lease ends. So it takes only those that have another attempt
+        then. `claim` takes all others.
         """
         if not (lanes := self._finder.open([Lane(*lane)])):
             return []
@@ -176,8 +188,10 @@ class JobSource:
 
         A plain read: a lock on a row does not hide it.
         """
-        if (paused := self._finder.paused) and paused - paused_queues(self._database.read(partial(list_controls, tables=self._tables))):
-            return 0.0  # a queue was resumed, which steering is about to see
+        if paused := self._finder.paused:
+            controls = self._database.read(partial(list_controls, tables=self._tables))
+            if paused - paused_queues(controls):
+                return 0.0  # a queue was resumed, which steering is about to see
         # Nobody should wait for jobs that nobody can claim: refused ones, and damaged rows that only look due.
         lanes = sorted(self._finder.open_lanes(queues), key=lambda lane: lane.due_in)
         return next((lane.due_in for lane in lanes if lane.due_in > 0 or self._first_due([lane]) is not None), None)

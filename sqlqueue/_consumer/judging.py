@@ -26,9 +26,19 @@ __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
 
 UNKNOWN_WORKER = "an unknown worker"
-# Most jobs have nothing in the columns from `headers` to `chained`, and need fewer checks.
-ORDINARY_COLUMNS = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due"))
-ORDINARY = (*[None] * 6, False)
+# Most jobs have these values, and need fewer checks. The columns are adjacent in `ClaimedRow`, so that one comparison
+# covers them all.
+ORDINARY_ROW = {
+    "headers": None,
+    "deadline": None,
+    "unique_key": None,
+    "last_error": None,
+    "batch_id": None,
+    "ordered_by": None,
+    "chained": False,
+}
+HEADERS_TO_CHAINED = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("chained") + 1)
+ORDINARY_VALUES = tuple(ORDINARY_ROW[column] for column in ClaimedRow._fields[HEADERS_TO_CHAINED])
 
 
 class Quarantine(IntEnum):
@@ -48,33 +58,50 @@ def quarantine_of(deliveries: Iterable[Delivery]) -> Quarantine:
     Tell which abandoned jobs are among these deliveries.
     """
     abandoned = [delivery.last_attempt for delivery in deliveries if delivery.reclaimed_from is not None]
-    return Quarantine.LAST_ATTEMPT if any(abandoned) else Quarantine.ABANDONED if abandoned else Quarantine.NONE
+    if any(abandoned):
+        return Quarantine.LAST_ATTEMPT
+    return Quarantine.ABANDONED if abandoned else Quarantine.NONE
 
 
 def judge(
-    row: ClaimedRow, lane: Lane, lease: Lease, *, now: datetime, quarantine: Quarantine = Quarantine.NONE, never_rerun: Collection[str] = ()
+    row: ClaimedRow,
+    lane: Lane,
+    lease: Lease,
+    *,
+    now: datetime,
+    quarantine: Quarantine = Quarantine.NONE,
+    never_rerun: Collection[str] = (),
 ) -> Delivery | Failure | None:
     """
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
     """
     is_abandoned = row.lease_end is not None or row.token == ABANDONED
-    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and not is_abandoned and row.holder is None
+    is_ordinary = row[HEADERS_TO_CHAINED] == ORDINARY_VALUES and not is_abandoned and row.holder is None
     id, name, text, attempts, max_attempts = row[:5]
     # SQLite stores any value in any column.
-    has_types = type(attempts) is type(max_attempts) is type(lane.priority) is int and type(name) is type(text) is type(lane.queue) is str
-    if not (has_types and is_ordinary and 0 <= attempts < max_attempts and name.isascii()) and (damage := _find_damage(row, has_types)):
-        return _damaged(damage)
+    has_integers = type(attempts) is type(max_attempts) is type(lane.priority) is int
+    has_strings = type(name) is type(text) is type(lane.queue) is str
+    has_types = has_integers and has_strings
+    if not (has_types and is_ordinary and 0 <= attempts < max_attempts and name.isascii()):
+        damage = _find_damage(row, has_types)
+        if damage:
+            return _damaged(damage)
     is_last = attempts + 1 >= max_attempts
-    if (is_last or not is_ordinary) and (failure := _find_failure(row, now, never_rerun)) is not None:
-        return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
+    failure = _find_failure(row, now, never_rerun) if is_last or not is_ordinary else None
+    if failure is not None:
+        if row.last_error:
+            failure = replace(failure, message=f"{failure.message}; the last error was: {row.last_error}")
+        return failure
     if is_abandoned and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and is_last)):
         return None
     try:
-        payload, headers = from_json(text), {} if row.headers is None else checked_headers(row.headers)
+        payload = from_json(text)
+        headers = {} if row.headers is None else checked_headers(row.headers)
     except ArgumentError as error:
         return _damaged(str(error))
-    # Without keywords, which take longer to match than all the rest.
-    delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, _lease_end(now, lease.seconds), headers)
+    lease_until = _lease_end(now, lease.seconds)
+    # No keyword arguments: matching them takes longer than the rest of this function.
+    delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, lease_until, headers)
     delivery.priority = lane.priority
     delivery.due = row.due
     delivery.created = row.created or row.due
@@ -93,25 +120,29 @@ def judge(
 def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) -> Failure | None:
     used = row.attempts >= row.max_attempts
     if row.lease_end is not None and (used or row.name in never_rerun):
-        why = f" of {row.max_attempts}" if used else ", and this job is not to be repeated then"
-        return Failure(Reason.WORKER_LOST, None, f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}")
+        why = f" of {row.max_attempts}" if used else ", and this job is configured not to run again after that"
+        message = f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}"
+        return Failure(Reason.WORKER_LOST, None, message)
     if used:
         return Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
     if row.deadline is not None and in_utc(row.deadline) <= now:
-        return Failure(Reason.DEADLINE_EXCEEDED, None, f"the deadline passed before attempt {row.attempts + 1} could start")
+        message = f"the deadline passed before attempt {row.attempts + 1} could start"
+        return Failure(Reason.DEADLINE_EXCEEDED, None, message)
     return None
 
 
 def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
     delivery.unique = row.unique_key is not None
     delivery.ordered_by = row.ordered_by
-    delivery.batch, delivery.is_chained = row.batch_id, bool(row.chained)
+    delivery.batch = row.batch_id
+    delivery.is_chained = bool(row.chained)
     delivery.last_error = row.last_error
     if row.deadline is not None:
         delivery.deadline = in_utc(row.deadline)
         delivery.expires = delivery.claimed_at + (delivery.deadline - now).total_seconds()
     if row.lease_end is not None:
-        delivery.reclaimed_from, delivery.held_until = row.holder or UNKNOWN_WORKER, in_utc(row.lease_end)
+        delivery.reclaimed_from = row.holder or UNKNOWN_WORKER
+        delivery.held_until = in_utc(row.lease_end)
     elif row.token == ABANDONED:
         delivery.reclaimed_from = UNKNOWN_WORKER
 
@@ -133,7 +164,9 @@ def _find_damage(row: ClaimedRow, has_types: bool) -> str | None:
         return "a column holds a value of another type"
     if row.attempts < 0 or row.max_attempts < 1:
         return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"
-    return None if row.name.isascii() and (row.unique_key or "").isascii() else "its name or its unique key is not ASCII"
+    if not (row.name.isascii() and (row.unique_key or "").isascii()):
+        return "its name or its unique key is not ASCII"
+    return None
 
 
 def _has_optional_types(row: ClaimedRow) -> bool:
@@ -150,7 +183,7 @@ def _has_optional_types(row: ClaimedRow) -> bool:
 def checked_headers(text: Any) -> dict[str, str]:
     try:
         headers = from_json(text)
-    except ArgumentError:  # it speaks of a payload
+    except ArgumentError:  # its message is about a payload, so raise the error below instead
         headers = {"": None}
     if not all(isinstance(value, str) for value in headers.values()):
         raise ArgumentError("headers are not a mapping of strings to strings")

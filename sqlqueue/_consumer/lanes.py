@@ -48,12 +48,14 @@ class Lane:
 
 def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> list[Lane]:
     """
-    Find the lanes of these queues, or of all if none is named. In order of precedence: queues as named, then higher priorities, then
-    the lane whose first row has been due for longest.
+    Find the lanes of these queues, or of all if none is named.
+
+    In order of precedence: queues as named, then higher priorities, then the lane whose first row has been due for
+    longest.
     """
     ranks = {name: rank for rank, name in enumerate(queues)}
     lanes = []
-    # Each named queue is a branch of a UNION, and SQLite allows 500. Of many it is also faster to find all lanes.
+    # Each named queue is a branch of a UNION, and SQLite allows 500. With many queues, finding all lanes is faster too.
     named = queues if len(queues) <= MAX_QUEUES_IN_STATEMENT else ()
     for queue, priority, next_at, moment in database_of(connection.dialect).find_lanes(connection, tables, named):
         if queues and not named and queue not in ranks:
@@ -62,7 +64,9 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
         first = next_at
         due_in = (in_utc(next_at) - searched).total_seconds()
         if due_in > 0 and isinstance(moment, str) and _sorts_before(next_at, moment):
-            first, due_in = "", 0.0  # or this damaged row would hide the due jobs behind it
+            # Otherwise this damaged row would hide the due jobs behind it.
+            first = ""
+            due_in = 0.0
         lanes.append(Lane(queue, priority, first, due_in, ranks.get(queue, 0), searched))
     return sorted(lanes, key=lambda lane: (lane.precedence, lane.first))
 

@@ -1,5 +1,5 @@
 """
-Writes the outcomes of deliveries, exactly once also when a COMMIT gets no answer.
+Writes the outcome of each delivery exactly once, even if a COMMIT gets no answer.
 """
 
 from __future__ import annotations
@@ -55,13 +55,20 @@ class OutcomeWriter:
         self._lost_claims: list[tuple[float, list[Settlement]]] = self._database.lost_claims
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
         self._maybe_applied: dict[tuple[int, str], None] = {}
-        """Leases whose settlement got no answer to its COMMIT. If such a job is gone, that may be the settlement's own work."""
+        """Leases whose settlement got no answer to its COMMIT. If such a job is gone, that COMMIT may be the reason."""
 
     def settle(
-        self, group: Sequence[Settlement], *, worker: str, is_last_try: bool = False, handover: ClaimRequest | None = None
+        self,
+        group: Sequence[Settlement],
+        *,
+        worker: str,
+        is_last_try: bool = False,
+        handover: ClaimRequest | None = None,
     ) -> Results:
         """
-        Settle deliveries, at most one of each job. Each succeeds or fails alone. The caller has to fold the batches of the result.
+        Settle deliveries, at most one of each job.
+
+        Each succeeds or fails alone. The caller has to fold the batches of the result.
 
         Args:
             is_last_try: let jobs end although their unique keys are locked elsewhere.
@@ -69,8 +76,9 @@ class OutcomeWriter:
         """
         results = Results()
         for start in range(0, len(group), MAX_IDS_PER_STATEMENT):
+            part = group[start : start + MAX_IDS_PER_STATEMENT]
             try:
-                found = self._settle(group[start : start + MAX_IDS_PER_STATEMENT], worker, is_last_try=is_last_try, handover=handover)
+                found = self._settle(part, worker, is_last_try=is_last_try, handover=handover)
             except Exception:
                 if not start:
                     raise
@@ -85,14 +93,17 @@ class OutcomeWriter:
 
     def complete_member(self, member: Delivery) -> bool:
         """
-        A shortcut of `settle` for a done job whose series continues: one statement, which commits by itself. Returns False if `settle` has
-        to find out what to do.
+        A shortcut of `settle` for a done job whose series continues: one statement, in autocommit mode.
+
+        Returns False if the caller has to fall back to `settle`.
         """
         lease = (member.id, member.token)
         tables = self._database.tables
         note = partial(self._maybe_applied.setdefault, lease)
         try:
-            is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, autocommit=True)
+            is_done = self._database.write(
+                lambda connection: complete_member(connection, tables, member), maybe_applied=note, autocommit=True
+            )
         except DBAPIError as error:
             if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
                 raise
@@ -108,7 +119,9 @@ class OutcomeWriter:
         ask = partial(has_rivals, tables=self._database.tables, member=member)
         return self._database.read(ask, autocommit=True)
 
-    def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
+    def _settle(
+        self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None
+    ) -> Results:
         maybe_applied = self._maybe_applied
         claims: list[Claim] = []
 
@@ -120,11 +133,14 @@ class OutcomeWriter:
                 self.note_lost(claims[-1].admitted.deliveries)
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
-            repeated = {job.id for job, _, _ in group if (job.id, job.token) in maybe_applied} if maybe_applied else frozenset()
+            repeated: set[int] = set()
+            if maybe_applied:
+                repeated = {job.id for job, _, _ in group if (job.id, job.token) in maybe_applied}
             transition = self._transition(connection)
             results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
             if handover is not None:
-                claims.append(claim := Claim(transition, handover, self._clock))
+                claim = Claim(transition, handover, self._clock)
+                claims.append(claim)
                 # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
                 lanes = sorted({(job.queue, job.priority) for job in gated([job for job, _, _ in group])})
                 claim.take_successors(self._finder.open([Lane(*lane) for lane in lanes]))
@@ -140,15 +156,19 @@ class OutcomeWriter:
         if handover is not None:
             claims[-1].screening.report(self._listeners)
         results.batches = work.batches
-        results.has_woken = self._repairs.follow_up(replace(work, batches=set(), has_woken=work.has_woken or results.has_woken))
-        for job, _, _ in group if maybe_applied else ():
-            if job.id not in results.blocked:
-                maybe_applied.pop((job.id, job.token), None)
+        without_batches = replace(work, batches=set(), has_woken=work.has_woken or results.has_woken)
+        results.has_woken = self._repairs.follow_up(without_batches)
+        if maybe_applied:
+            for job, _, _ in group:
+                if job.id not in results.blocked:
+                    maybe_applied.pop((job.id, job.token), None)
         return results
 
     def note_lost(self, deliveries: Sequence[Delivery]) -> None:
         """
-        A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
+        Remember to return the jobs of a claim that may have been committed.
+
+        Otherwise nobody would run them, and they would count as abandoned when their leases end.
         """
         returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
         self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns))

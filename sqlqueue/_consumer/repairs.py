@@ -1,8 +1,8 @@
 """
 What follows the commit of a transition, and the repair of what nobody has followed up.
 
-Nothing hands a turn or a slot on when a worker dies, when a push replaces the holder, or when a row is deleted by hand. Workers look for
-such stalls every second, so they cost a delay and never a job.
+Nothing hands a turn or a slot on when a worker dies, when a push replaces the holder, or when a row is deleted by hand.
+Workers look for such stalls every second, so they cost a delay and never a job.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Repairs:
 
     def follow_up(self, work: FollowUp) -> bool:
         """
-        Returns whether more jobs may be due now. Errors are logged.
+        Do the work that a committed transition has left. Returns whether more jobs may be due now. Errors are logged.
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
@@ -66,24 +66,29 @@ class Repairs:
 
     def find_stalls(self) -> dict[Key, int]:
         """
-        The keys and batches that wait although they need not, each with a number that changes when it makes progress. A busy queue shows
-        these for a moment all the time.
+        The keys and batches that wait although they need not, each with a number that changes when it makes progress.
+
+        A busy queue shows these for a moment all the time.
 
         Locked keys are left out: a repair would be in vain, and the next one would come later and later.
         """
         self._locked.recheck()
-        return {key: state for key, state in self._database.read(self._read_stalls).items() if key not in self._locked.keys}
+        stalls = self._database.read(self._read_stalls)
+        return {key: state for key, state in stalls.items() if key not in self._locked.keys}
 
     def watch(self) -> dict[Key, int]:
         """
-        `find_stalls` for a worker, which calls it every second. While order keys or limits are in use, it also looks for an old snapshot.
+        `find_stalls` for a worker, which calls it every second.
+
+        While order keys or limits are in use, it also looks for an old snapshot.
         """
         stalls = self.find_stalls()
         engine = self._database.engine
         watch = self._watch
         was_on = watch.is_on
         if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
-            with suppress(*DATABASE_ERRORS):  # the role may be denied the server's views. The repair has to go on, and the journal ends
+            # The role may have no access to the server's views. The repair then continues, and the journal ends.
+            with suppress(*DATABASE_ERRORS):
                 watch.sample(self._database.write, self._database.tables)
         return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
@@ -113,7 +118,9 @@ class Repairs:
         tables = self._database.tables
         *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
         found = stalled_keys(connection, tables, self._watch, gates_in_use)
-        return found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()} if has_changes else found
+        if has_changes:
+            found = found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()}
+        return found
 
 
 @contextmanager
@@ -121,9 +128,13 @@ def _logging_errors() -> Iterator[None]:
     try:
         yield
     except Exception as error:  # the jobs have ended all the same
-        log.warning("waiting jobs and the callbacks of batches are delayed until a worker tries again: %s", first_line(error))
+        log.warning(
+            "waiting jobs and the callbacks of batches are delayed until a worker tries again: %s", first_line(error)
+        )
 
 
 @built_once
 def _in_use(tables: Tables) -> Query:
-    return sa.select(*(gate.in_use(tables).exists() for gate in GATES.values()), sa.select(tables.batch_changes.c.id).exists())
+    gates_in_use = [gate.in_use(tables).exists() for gate in GATES.values()]
+    has_batch_changes = sa.select(tables.batch_changes.c.id).exists()
+    return sa.select(*gates_in_use, has_batch_changes)

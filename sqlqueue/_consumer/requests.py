@@ -57,7 +57,10 @@ class ClaimRequest:
     starting: bool = False
     """The jobs start at once, so unique keys that last until the start are freed."""
     best_effort: bool = False
-    """For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is due."""
+    """
+    For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is
+    due.
+    """
     skip: Collection[int] = ()
     """The ids of jobs that may not be taken."""
     count_failed: Callable[[Sequence[tuple[str, ClaimedRow, Failure]]], None] | None = None
@@ -67,11 +70,11 @@ class ClaimRequest:
     chunk_sizes: Mapping[str, int] = field(default_factory=dict)
     """By job name. A chunk counts as one for `limit` and `prefetch`."""
     max_jobs: int = sys.maxsize
-    """However they are chunked."""
+    """The limit on the total number of jobs, with each member of a chunk counted."""
     weights: Mapping[str, int] = field(default_factory=dict)
-    """Of `queues`. With them the queues take turns, and their order does not count."""
+    """By queue name. With weights the queues take turns, and the order of `queues` does not matter."""
     key_load: Callable[[], KeyLoad] = lambda: KeyLoad(Counter())
     max_series: int = 0
     """If a settlement has at most so many successors, each may lead a series."""
     series_length: Callable[[Sequence[str]], int] = len
-    """How many consecutive jobs with these names may form one."""
+    """Returns how many consecutive jobs with these names may form a series."""

@@ -1,5 +1,6 @@
 """
-The third stage of a claim: leased rows that must not run are failed, skipped or put back, and the others become candidates.
+The third stage of a claim: leased rows that must not run are failed, skipped or put back, and the others become
+candidates.
 """
 
 from __future__ import annotations
@@ -96,7 +97,8 @@ class Screening:
         if not rows:
             return []
         now = in_utc(rows[0].now)
-        rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
+        rows = self._renew_own(rows, now)
+        rows = self._skip_stopped(lane, rows, now)
         candidates, failures, quarantined = self._judge(lane, rows, lease, now)
         if len(candidates) < len(rows) or self._quarantine:
             self._set_aside(lane, rows, failures, quarantined, now)
@@ -111,10 +113,13 @@ class Screening:
 
     def runnable(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
         """
-        `screen` without a write, for fresh rows that have no unique key and no batch. The caller has to put the others back.
+        `screen` without a write, for fresh rows that have no unique key and no batch.
+
+        The caller has to put the others back.
         """
         candidates = self._judge(lane, rows, lease, in_utc(rows[0].now))[0] if rows else []
-        return [job for job in candidates if job.id not in revoked] if (revoked := self._revoked(candidates)) else candidates
+        revoked = self._revoked(candidates)
+        return [job for job in candidates if job.id not in revoked] if revoked else candidates
 
     def _revoked(self, candidates: Sequence[Candidate]) -> set[int]:
         tasks = [job.delivery for job in candidates if RESERVED in job.delivery.payload]
@@ -124,7 +129,8 @@ class Screening:
         """
         Renew the ended leases of jobs that this worker still runs.
         """
-        if not (abandoned := [row for row in rows if row.lease_end is not None]):
+        abandoned = [row for row in rows if row.lease_end is not None]
+        if not abandoned:
             return rows
         own = {row.id: row for row in abandoned if (row.id, row.token) in self._request.held}
         lease_end = now + timedelta(seconds=self._request.lease)
@@ -136,7 +142,8 @@ class Screening:
         Remove the members of batches that were cancelled or have stopped.
         """
         batches = {row.batch_id for row in rows if type(row.batch_id) is int}  # anything else is damage
-        if not (batches and (stops := stopped_batches(self._connection, self._tables, batches))):
+        stops = stopped_batches(self._connection, self._tables, batches) if batches else {}
+        if not stops:
             return rows
         stopped = [(row, stops[row.batch_id]) for row in rows if row.batch_id in stops]
         members = {row.id: row for row, stop in stopped if stop.skips_row(row.attempts, row.last_error, row.headers)}
@@ -154,8 +161,9 @@ class Screening:
         failures = []
         quarantined = []
         precedence = lane.precedence
+        never_rerun = self._request.never_rerun
         for row in rows:
-            verdict = judge(row, lane, lease, now=now, quarantine=self._quarantine, never_rerun=self._request.never_rerun)
+            verdict = judge(row, lane, lease, now=now, quarantine=self._quarantine, never_rerun=never_rerun)
             if isinstance(verdict, Delivery):
                 candidates.append(Candidate(precedence, row.due, row.id, verdict, row))
                 if verdict.deadline is not None:
@@ -169,7 +177,9 @@ class Screening:
         self.takes_no_abandoned |= bool(quarantined) or self._quarantine is Quarantine.LAST_ATTEMPT
         return candidates, failures, quarantined
 
-    def _set_aside(self, lane: Lane, rows: Sequence[ClaimedRow], failures: Failures, quarantined: list[ClaimedRow], now: datetime) -> None:
+    def _set_aside(
+        self, lane: Lane, rows: Sequence[ClaimedRow], failures: Failures, quarantined: list[ClaimedRow], now: datetime
+    ) -> None:
         """
         Put back the quarantined rows, record the deaths of the other rows' workers, and fail jobs.
         """
@@ -178,15 +188,17 @@ class Screening:
         ids = {row.id for row in quarantined}
         abandoned = (row for row in rows if row.lease_end is not None and row.id not in ids)
         intact = (row for row in abandoned if type(row.attempts) is int and type(row.holder) is str)
-        append_errors(self._connection, self._tables, {row.id: (row.attempts, row.holder, WORKER_LOST) for row in intact})
-        late = [(row, why) for row, why in failures if why.reason is Reason.DEADLINE_EXCEEDED and self._discards_if_late(row)]
+        errors = {row.id: (row.attempts, row.holder, WORKER_LOST) for row in intact}
+        append_errors(self._connection, self._tables, errors)
+        expired = [(row, why) for row, why in failures if why.reason is Reason.DEADLINE_EXCEEDED]
+        late = [(row, why) for row, why in expired if self._discards_if_late(row)]
         self._discard(lane, late, now)
         ids = {row.id for row, _ in late}
         failures = [(row, failure) for row, failure in failures if row.id not in ids]
-        endings = [
-            ending_of(row, lane.priority, failure, row.holder if failure.reason is Reason.WORKER_LOST else self._request.worker)
-            for row, failure in failures
-        ]
+        endings = []
+        for row, failure in failures:
+            worker = row.holder if failure.reason is Reason.WORKER_LOST else self._request.worker
+            endings.append(ending_of(row, lane.priority, failure, worker))
         staying = self._remove(endings, rows, now)
         self._rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
 
@@ -197,7 +209,10 @@ class Screening:
         """
         End jobs as if their handlers had raised `Discard`.
         """
-        endings = [ending_of(row, lane.priority, why)._replace(status=Status.DISCARDED, is_chained=bool(row.chained)) for row, why in jobs]
+        endings = [
+            ending_of(row, lane.priority, why)._replace(status=Status.DISCARDED, is_chained=bool(row.chained))
+            for row, why in jobs
+        ]
         staying = self._remove(endings, [row for row, _ in jobs], now)
         self._discarded += [(lane.queue, row, why) for row, why in jobs if row.id not in staying]
 
@@ -205,7 +220,8 @@ class Screening:
         """
         A job with `unique_until="started"` must not start while a duplicate of it is being pushed.
         """
-        if not (keyed := [(job.id, job.row.unique_key) for job in candidates if job.row.unique_key is not None]):
+        keyed = [(job.id, job.row.unique_key) for job in candidates if job.row.unique_key is not None]
+        if not keyed:
             return candidates
         until_started, locked = free_keys_at_start(self._connection, self._tables, keyed, starting=False)
         for job in candidates:
@@ -228,7 +244,7 @@ class Screening:
 
     def _remove(self, endings: Sequence[Ending], rows: Sequence[ClaimedRow], now: datetime) -> set[int]:
         """
-        Returns the ids of the jobs that stay for a moment, because a duplicate push holds their key.
+        Remove jobs. Returns the ids of those that stay for a moment, because a duplicate push holds their key.
         """
         staying = self._transition.remove(endings)
         self.removed += len(endings) - len(staying)
@@ -259,9 +275,18 @@ class Screening:
                     headers = {} if row.headers is None else without_own_headers(checked_headers(row.headers))
                 except ArgumentError:
                     headers = {}
-                about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": self._request.worker}
-                about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
-                listeners.emit(JobFailed, failure=failure, **about)
+                listeners.emit(
+                    JobFailed,
+                    id=row.id,
+                    name=row.name,
+                    queue=queue,
+                    headers=headers,
+                    worker=self._request.worker,
+                    attempt=row.attempts,
+                    max_attempts=row.max_attempts,
+                    reason=failure.reason,
+                    failure=failure,
+                )
 
 
 def _fields_of(queue: str, row: ClaimedRow) -> dict[str, Any]:

@@ -1,8 +1,9 @@
 """
 Leases the jobs that follow a successor at its gate, so that they all run under its turn or slot.
 
-The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So the members but the last are settled as if
-they had no key, and a dead worker's series ends with its leases. `_worker/series.py` runs the members.
+The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So the members but the
+last are settled as if they had no key, and a dead worker's series ends with its leases. `_worker/series.py` runs the
+members.
 """
 
 from __future__ import annotations
@@ -35,30 +36,32 @@ def lease_followers(
     transition: Transition, request: ClaimRequest, lead: Delivery, take: Callable[[Lane, list[int]], list[Candidate]]
 ) -> list[Delivery]:
     """
-    Returns the followers of an admitted job, in order. If there are any, it and they have `lead`.
+    Lease and return the followers of an admitted job, in order. If there are any, set `lead` on the whole series.
 
     Args:
         take: leases and screens jobs that may wait in memory.
     """
     connection = transition.connection
     tables = transition.tables
-    if not (ids := _next_in_line(transition, request, lead)) or has_worker_of(connection, tables, WITHOUT_HOLDS):
+    ids = _next_in_line(transition, request, lead)
+    if not ids or has_worker_of(connection, tables, WITHOUT_HOLDS):
         return []
     leased = {job.id: job for job in take(Lane(lead.queue, lead.priority), ids)}
     if request.find_limits is not None:
         request.find_limits([job.delivery for job in leased.values()])
 
     def follows(id: int) -> bool:
-        """
-        Not if the job is locked, must not wait in memory, or has other keys.
-        """
-        return id in leased and (leased[id].delivery.ordered_by, leased[id].delivery.limits) == (lead.ordered_by, lead.limits)
+        if id not in leased:  # the job is locked, or must not wait in memory
+            return False
+        job = leased[id].delivery
+        return job.ordered_by == lead.ordered_by and job.limits == lead.limits
 
     followers = [leased.pop(id).delivery for id in takewhile(follows, ids)]
     if leased:
         undo_lease(connection, tables, [job.row for job in leased.values()])
     if followers:
-        start_hold(connection, tables, (lead.id, lead.token), request.lease * (1 + database_of(connection.dialect).lease_grace))
+        seconds = request.lease * (1 + database_of(connection.dialect).lease_grace)
+        start_hold(connection, tables, (lead.id, lead.token), seconds)
         for member in (lead, *followers):
             member.lead = lead.id
     return followers
@@ -70,11 +73,13 @@ def _next_in_line(transition: Transition, request: ClaimRequest, lead: Delivery)
     """
 
     def fits(job: Delivery | sa.Row[Any]) -> bool:
-        # A transactional job can keep its slot beyond its lease, by the lock on its row. A hold would not last that long.
+        # A transactional job can keep its slot beyond its lease, by the lock on its row. A hold would not last that
+        # long.
         is_unfit = lead.limits and transition.registry.find(job.name).signature.session_type is not None
         return not is_unfit and (job.queue, job.priority) == (lead.queue, lead.priority)
 
-    if (count := request.series_length([lead.name] * (1 + MAX_FOLLOWERS)) - 1) < 1 or not fits(lead):
+    count = request.series_length([lead.name] * (1 + MAX_FOLLOWERS)) - 1
+    if count < 1 or not fits(lead):
         return []
     rows = transition.admission.followers(lead, count)
     quick = rows[: request.series_length([lead.name, *(row.name for row in rows)]) - 1]
@@ -83,7 +88,8 @@ def _next_in_line(transition: Transition, request: ClaimRequest, lead: Delivery)
 
 def complete_member(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:
     """
-    Delete a done job with one statement, unless it is locked, is not ours any more, or has rivals. Returns whether it was deleted.
+    Delete a done job with one statement, unless it is locked, is not ours any more, or has rivals. Returns whether it
+    was deleted.
     """
     unless, values = rivals_of(connection, tables, member)
     return complete_one(connection, tables, member, unless, values)
@@ -91,7 +97,8 @@ def complete_member(connection: sa.Connection, tables: Tables, member: Delivery)
 
 def has_rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:
     """
-    Whether a job may wait that goes before the rest of the series.
+    Whether a waiting job may have precedence over the rest of the series.
     """
     queries, values = rivals_of(connection, tables, member)
-    return bool(connection.scalar(sa.text("SELECT " + " OR ".join(f"({query}) IS NOT NULL" for query in queries)), values))
+    any_found = " OR ".join(f"({query}) IS NOT NULL" for query in queries)
+    return bool(connection.scalar(sa.text(f"SELECT {any_found}"), values))

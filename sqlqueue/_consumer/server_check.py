@@ -39,7 +39,10 @@ def find_obstacle(connection: sa.Connection, tables: Tables) -> tuple[str, str] 
         if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
             raise
         cause = first_line(error)
-        remedy = "set binlog_format to ROW or MIXED" if "BINLOG_FORMAT" in cause else "workers need UPDATE and FOR UPDATE SKIP LOCKED"
+        if "BINLOG_FORMAT" in cause:
+            remedy = "set binlog_format to ROW or MIXED"
+        else:
+            remedy = "workers need UPDATE and FOR UPDATE SKIP LOCKED"
         return f"the server refuses every claim: {cause}", remedy
     return next(find_hidden_tables(connection, [tables.jobs]), None)
 

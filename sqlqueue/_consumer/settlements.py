@@ -1,8 +1,8 @@
 """
 Settling deliveries: each row is fenced by the token that only its claim knows.
 
-Rows are locked first, in the order of their ids, except for those that are locked already. Then exactly these rows are changed. So a
-group never waits for others, and two groups never wait for each other.
+Rows are locked first, in the order of their ids, except for those that are locked already. Then exactly these rows are
+changed. So a group never waits for others, and two groups never wait for each other.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ class Settlement(NamedTuple):
 
     def within_series(self) -> Settlement:
         """
-        For a member that does not end its series. It frees nothing, and if it is returned, it waits for its limit again.
+        The settlement of a member that does not end its series.
+
+        It frees no turn or slot, and a returned job waits for its limit again.
         """
         delivery, outcome, report = self
         if delivery.limits and outcome.status is Status.RETURNED:
@@ -68,7 +70,7 @@ class Results:
     has_released: bool = False
     """Some jobs have a new due time."""
     batches: set[int] = field(default_factory=set)
-    """To fold after the commit."""
+    """The batches to fold after the commit."""
     successors: list[Delivery] = field(default_factory=list)
     """Jobs that waited for the settled ones, and were leased in the same transaction."""
 
@@ -83,16 +85,21 @@ class Results:
 
 
 def settle(
-    transition: Transition, group: Sequence[Settlement], worker: str, *, repeated: Set[int] = frozenset(), is_last_try: bool = False
+    transition: Transition,
+    group: Sequence[Settlement],
+    worker: str,
+    *,
+    repeated: Set[int] = frozenset(),
+    is_last_try: bool = False,
 ) -> Results:
     """
     Settle at most 500 deliveries.
 
     Args:
         worker: who has run them, for the failed table.
-        is_last_try: let jobs end although their unique keys are locked elsewhere. They would run again.
-        repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as such a
-            try would have left it, the job counts as settled.
+        is_last_try: let jobs end although their unique keys are locked elsewhere. Otherwise they would run again.
+        repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as
+            such a try would have left it, the job counts as settled.
     """
     connection = transition.connection
     tables = transition.tables
@@ -116,7 +123,7 @@ def settle(
     if marked := [delivery for delivery, _, _ in ours if delivery.is_marked]:
         set_marks(connection, tables, marked, marked=False)
     staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
-    endings = [Ending.of(delivery, outcome, worker, report) for delivery, outcome, report in ours if outcome.status in LEAVING]
+    endings = [Ending.of(job, outcome, worker, report) for job, outcome, report in ours if outcome.status in LEAVING]
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
     if marked:  # a blocked job stays leased, and its worker may still die
         set_marks(connection, tables, [delivery for delivery in marked if delivery.id in results.blocked], marked=True)
@@ -124,8 +131,14 @@ def settle(
     results.has_woken = _end_leases(connection, tables, staying, worker)
     results.has_released = any(settlement.outcome.status is not Status.RETURNED for settlement in staying)
     if len(results.settled) < len(group):
-        _end_cancelled(transition, _sort_out_rest(connection, tables, group, results, repeated))
-    if series := [(job.lead, job.token) for job, _, _ in group if job.lead is not None and job.is_gated and job.id not in results.blocked]:
+        gone = _classify_unsettled(connection, tables, group, results, repeated)
+        _end_cancelled(transition, gone)
+    series = [
+        (job.lead, job.token)
+        for job, _, _ in group
+        if job.lead is not None and job.is_gated and job.id not in results.blocked
+    ]
+    if series:
         end_holds(connection, tables, series)
     if staying:
         _give_up_slots(admission, staying)
@@ -152,7 +165,11 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
             released.append(ReleasedJob(delivery.id, delay, error=outcome.failure.last_error))
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
     append_errors(connection, tables, errors)
-    learned = {job.id: found for job, _, report in staying if (found := report.findings or job.findings) != job.stored_findings}
+    learned = {}
+    for job, _, report in staying:
+        findings = report.findings or job.findings
+        if findings != job.stored_findings:
+            learned[job.id] = findings
     store_findings(connection, tables, learned)
     if released:
         release_jobs(connection, tables, released)
@@ -170,25 +187,30 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     for job, outcome, _ in staying:  # a member that has not run has no claim to the turn of its series
         admission.settled(job, stays=job.lead is None or outcome.status is not Status.RETURNED)
-    at_once = [job for job in staying if job.outcome.status in (Status.RELEASED, Status.RETURNED) and not job.outcome.delay]
-    admission.park_refused([(job.delivery, job.report.blocked_by) for job in at_once if job.report.blocked_by is not None])
+    refused = []
+    for job, outcome, report in staying:
+        is_due_at_once = outcome.status in (Status.RELEASED, Status.RETURNED) and not outcome.delay
+        if is_due_at_once and report.blocked_by is not None:
+            refused.append((job, report.blocked_by))
+    admission.park_refused(refused)
 
 
 def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> None:
     """
-    These deliveries have no row any more. If they were cancelled, they have kept their turns and slots until now.
+    Free the turns and slots of deliveries that have no row any more. Cancelled jobs have kept them until now.
     """
-    holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id)]  # the hold of a lead ends with its series
+    # The hold of a lead ends with its series.
+    holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id)]
     end_holds(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
     transition.admission.recheck(key for job in holders for key in keys_of(job))
 
 
-def _sort_out_rest(
+def _classify_unsettled(
     connection: sa.Connection, tables: Tables, group: Sequence[Settlement], results: Results, repeated: Set[int]
 ) -> list[Delivery]:
     """
-    Find out why rows could not be locked as ours: they are locked, or stale, or an earlier try without an answer has settled them.
-    Returns those that are not locked.
+    Find out why rows could not be locked as ours: they are locked, or stale, or an earlier try without an answer has
+    settled them. Returns those that are not locked.
     """
     by_id = {settlement.delivery.id: settlement for settlement in group}
     rest = set(by_id) - results.settled - results.blocked

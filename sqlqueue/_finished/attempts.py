@@ -40,11 +40,14 @@ class AttemptError:
 
 def read_errors(text: str | None) -> tuple[AttemptError, ...]:
     """
-    The oldest first. None of a damaged row.
+    Parse the column `errors`, oldest first. The result is empty if the text is damaged.
     """
     try:
         entries = json.loads(text or "[]")
-        return tuple(AttemptError(err["attempt"], datetime.fromisoformat(err["at"]), err["worker"], err["error"]) for err in entries)
+        return tuple(
+            AttemptError(err["attempt"], datetime.fromisoformat(err["at"]), err["worker"], err["error"])
+            for err in entries
+        )
     except (KeyError, RecursionError, TypeError, ValueError):
         return ()
 
@@ -60,11 +63,16 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
         for row in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": ids}):
             attempt, worker, error = errors[row.id]
             kept = list(read_errors(row.errors))
-            if error == WORKER_LOST and kept and (kept[-1].attempt, kept[-1].worker, kept[-1].error) == (attempt, worker, error):
-                continue  # an abandoned job can be claimed and returned several times
+            if error == WORKER_LOST and kept:
+                last = kept[-1]
+                if (last.attempt, last.worker, last.error) == (attempt, worker, error):
+                    continue  # an abandoned job can be claimed and returned several times
             kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
             del kept[FIRST_KEPT:-LAST_KEPT]
-            entries = [{"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error} for err in kept]
+            entries = [
+                {"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error}
+                for err in kept
+            ]
             changes[row.id] = json.dumps(entries, separators=(",", ":"))
     store_json(connection, tables, "errors", changes)
 
@@ -72,4 +80,5 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
 @built_once
 def _reading(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
-    return by_primary_key(sa.select(jobs.id, jobs.errors, now().label("now")).where(database.among(jobs.id)), tables.jobs)
+    query = sa.select(jobs.id, jobs.errors, now().label("now")).where(database.among(jobs.id))
+    return by_primary_key(query, tables.jobs)

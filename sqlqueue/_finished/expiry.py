@@ -1,5 +1,7 @@
 """
-Deletes expired records. Nothing else knows how many results a batch should have, so lost ones leave a tombstone while their batch exists.
+Deletes expired records.
+
+Nothing else knows how many results a batch should have, so lost ones leave a tombstone while their batch exists.
 """
 
 from __future__ import annotations
@@ -18,13 +20,16 @@ __all__ = ["TOMBSTONE", "delete_expired"]
 TOMBSTONE = "expired"
 """The state of such a row. Only `batches.results` sees it."""
 RECHECK_SECONDS = 7 * 86_400
-ERASED = {"payload": "{}", **dict.fromkeys(("result", "result_error", "headers", "ordered_by", "fair_key", "errors", "progress"))}
+ERASED = {
+    "payload": "{}",
+    **dict.fromkeys(("result", "result_error", "headers", "ordered_by", "fair_key", "errors", "progress")),
+}
 
 
 def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> list[int]:
     """
-    Delete records that this transaction has locked, except for one tombstone for each batch and job name among them. Returns the ids
-    of those that have steps.
+    Delete records that this transaction has locked, except for one tombstone for each batch and job name among them.
+    Returns the ids of those that have steps.
     """
     database = database_of(connection.dialect)
     finished = tables.finished
@@ -46,7 +51,9 @@ def _choose_tombstones(connection: sa.Connection, tables: Tables, rows: Sequence
     """
     batches = tables.batches.c
     last = {
-        (batch, name): id for id, batch, name, state, _ in sorted(map(tuple, rows)) if batch is not None and state in ("done", TOMBSTONE)
+        (batch, name): id
+        for id, batch, name, state, _ in sorted(map(tuple, rows))
+        if batch is not None and state in ("done", TOMBSTONE)
     }
     if not last:
         return set()

@@ -23,7 +23,10 @@ class Histogram(Counter[int]):
     """
 
     def add(self, seconds: float, weight: int = 1) -> None:
-        self[round(math.log2(seconds / MIN_BUCKET_SECONDS) * BUCKETS_PER_DOUBLING) if seconds > MIN_BUCKET_SECONDS else 0] += weight
+        bucket = 0
+        if seconds > MIN_BUCKET_SECONDS:
+            bucket = round(math.log2(seconds / MIN_BUCKET_SECONDS) * BUCKETS_PER_DOUBLING)
+        self[bucket] += weight
 
     def add_stored(self, text: str) -> None:
         """
@@ -38,7 +41,7 @@ class Histogram(Counter[int]):
 
     def percentile(self, percent: int) -> float | None:
         """
-        In seconds. None if nothing was measured.
+        Estimate a percentile in seconds. None if nothing was measured.
         """
         left = self.total() * percent / 100
         for bucket in sorted(self):

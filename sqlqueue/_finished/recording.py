@@ -26,7 +26,8 @@ from ..errors import ArgumentError, SqlQueueError
 
 __all__ = ["encode_result", "record_finished", "redacted"]
 
-MAX_RESULT_BYTES = MAX_STATEMENT_BYTES = 1024 * 1024
+MAX_RESULT_BYTES = 1024 * 1024
+MAX_STATEMENT_BYTES = 1024 * 1024
 
 
 def encode_result(signature: Signature, value: object) -> tuple[str | None, str | None]:
@@ -38,8 +39,11 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
         if serializer.is_sensitive:
             return None, "its annotation is marked Sensitive"
         text = write_value(serializer.encode(value))
-    except Exception as error:  # only our own messages are known to quote no values
-        problem = str(error).replace("the parameter", "the return type") if isinstance(error, SqlQueueError) else type(error).__name__
+    except Exception as error:
+        if isinstance(error, SqlQueueError):  # only our own messages are known to quote no values
+            problem = str(error).replace("the parameter", "the return type")
+        else:
+            problem = type(error).__name__
         return None, f"it cannot be encoded: {problem[:500].encode('unicode_escape').decode()}"
     if len(text) > MAX_RESULT_BYTES:
         return None, f"it takes {len(text):,} bytes as JSON, and the limit is {MAX_RESULT_BYTES:,}"
@@ -56,7 +60,10 @@ def record_finished(
     for job in endings:
         groups.setdefault((job.name, job.status), []).append(job)
     for (name, status), group in groups.items():
-        if status is Status.FAILED or not (seconds := registry.retention(name)):
+        if status is Status.FAILED:
+            continue
+        seconds = registry.retention(name)
+        if not seconds:
             continue
         if not has_v2(connection, tables):
             _warn_once(tables)
@@ -67,25 +74,32 @@ def record_finished(
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
             where: dict[str, Any] = {"ctid": ctid} if ctid else {"ids": [row[0] for row in rows]}
-            connection.execute(_recording(tables, database, database.plan_comment(), bool(ctid), missing), values | where)
+            statement = _recording(tables, database, database.plan_comment(), bool(ctid), missing)
+            connection.execute(statement, values | where)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
     """
-    The arguments for people. The type table is left out: it repeats the keys of dicts, which may be sensitive.
+    The arguments for display. The type table is left out: it repeats the keys of dicts, which may be sensitive.
     """
     return {name: value if may_show(name) else HIDDEN for name, value in without_reserved(payload).items()}
 
 
-def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]) -> dict[int, str]:
+def _redacted_payloads(
+    connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]
+) -> dict[int, str]:
     """
-    The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
+    The payloads of jobs of one name, if they may hold sensitive values.
+
+    Any argument that this code does not know may be one.
     """
     may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
     ids = [job.id for job in group if job.delivery is None or not all(map(may_show, job.delivery.payload))]
+    if not ids:
+        return {}
     jobs = tables.jobs.c
     payloads = {}
-    for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
+    for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))):
         try:
             payloads[row.id] = to_json(redacted(from_json(row.payload), may_show))
         except (ArgumentError, ValueError):
@@ -104,7 +118,9 @@ def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[lis
         started = None if delivery is None else int(((report.started or delivery.claimed_at) - now) * 1e6)
         ended = int(((report.ended or now) - now) * 1e6)
         attempts = job.attempts if type(job.attempts) is int else None
-        result, problem = (report.result, report.result_error) if job.status is Status.DONE else (None, None)
+        is_done = job.status is Status.DONE
+        result = report.result if is_done else None
+        problem = report.result_error if is_done else None
         rows.append((job.id, started, ended, attempts, payload, result, problem, report.progress))
         size += len(payload or "") + len(result or "")
         if size > MAX_STATEMENT_BYTES:
@@ -121,14 +137,24 @@ def _warn_once(tables: Tables) -> None:
 
 
 @built_once
-def _recording(tables: Tables, database: Database, plan_comment: str, by_ctid: bool, missing: tuple[str, ...]) -> sa.Insert:
+def _recording(
+    tables: Tables, database: Database, plan_comment: str, by_ctid: bool, missing: tuple[str, ...]
+) -> sa.Insert:
     jobs = tables.jobs.c
     finished = tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
-    types = {"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts}
+    types = {
+        "id": sa.BigInteger(),
+        "started": sa.BigInteger(),
+        "ended": sa.BigInteger(),
+        "attempts": sa.Integer(),
+        **texts,
+    }
     joined, listed = database.joined_by_id(tables.jobs, types, by_ctid=by_ctid)
     has_run = listed.c.started.is_not(None)
-    values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in finished and col.name not in missing}
+    values: dict[str, sa.ColumnElement[Any]] = {
+        col.name: col for col in jobs if col.name in finished and col.name not in missing
+    }
     values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}
     values |= {
         "state": sa.bindparam("state", type_=sa.String()),

@@ -1,7 +1,8 @@
 """
 How many runs have ended, by minute and queue, and how long they took, by job name. Independent of `keep`.
 
-A worker merges what it has counted into the rows of the current period, so the tables do not grow with the number of workers.
+A worker merges what it has counted into the rows of the current period, so the tables do not grow with the number of
+workers.
 """
 
 from __future__ import annotations
@@ -20,7 +21,17 @@ from .._database.versions import has_v2, require_v2
 from .._jobs.outcomes import Status
 from .histogram import Histogram
 
-__all__ = ["KEPT_SECONDS", "JobStats", "Period", "Tally", "done_by_queue", "period_of", "read_history", "read_job_stats", "write_tallies"]
+__all__ = [
+    "KEPT_SECONDS",
+    "JobStats",
+    "Period",
+    "Tally",
+    "done_by_queue",
+    "period_of",
+    "read_history",
+    "read_job_stats",
+    "write_tallies",
+]
 
 KEPT_SECONDS = 2 * 86_400
 PERIOD_MINUTES = 5
@@ -43,7 +54,7 @@ class Tally:
 
     def count_run(self, status: str) -> bool:
         """
-        Returns whether its times are wanted for `add_sample`.
+        Count one run. Returns whether the caller should pass its durations to `add_sample`.
         """
         if status not in self.counts:
             return False
@@ -54,7 +65,8 @@ class Tally:
     def add_sample(self, took: float, waited: float) -> None:
         self.run_times.add(took, self._unsampled)
         self.wait_times.add(waited, self._unsampled)
-        self._unsampled, self._stride = 0, 1 + sum(self.counts.values()) // FULLY_SAMPLED_RUNS
+        self._unsampled = 0
+        self._stride = 1 + sum(self.counts.values()) // FULLY_SAMPLED_RUNS
 
     def merge(self, other: Tally) -> None:
         for status, count in other.counts.items():
@@ -90,7 +102,7 @@ class JobStats:
     @property
     def runs(self) -> int:
         """
-        Done, failed and retried ones together.
+        The sum of done, failed and retried runs.
         """
         return self.done + self.failed + self.retried
 
@@ -132,13 +144,19 @@ def write_tallies(connection: sa.Connection, tables: Tables, tallies: Mapping[tu
 
 
 def _merge_into(
-    connection: sa.Connection, table: sa.Table, period: datetime, keys: Sequence[str], tallies: Mapping[tuple[str, str], Tally]
+    connection: sa.Connection,
+    table: sa.Table,
+    period: datetime,
+    keys: Sequence[str],
+    tallies: Mapping[tuple[str, str], Tally],
 ) -> None:
-    merged = defaultdict[tuple[str, ...], Tally](Tally)
+    merged: defaultdict[tuple[str, ...], Tally] = defaultdict(Tally)
     for (queue, name), tally in tallies.items():
-        merged[(str(queue)[:QUEUE_LENGTH], str(name)[:NAME_LENGTH])[: len(keys)]].merge(tally)  # damaged rows hold anything
+        names = (str(queue)[:QUEUE_LENGTH], str(name)[:NAME_LENGTH])  # a damaged row can hold anything
+        merged[names[: len(keys)]].merge(tally)
     database = database_of(connection.dialect)
-    present = connection.execute(sa.select(table.c.id, *(table.c[key] for key in keys)).where(table.c.ended_at == period))
+    key_columns = [table.c[key] for key in keys]
+    present = connection.execute(sa.select(table.c.id, *key_columns).where(table.c.ended_at == period))
     ids = [id for id, *key in present if tuple(key) in merged]
     for group in in_groups(ids):
         # A row that another worker is merging is skipped. Then there are two for a while, and readers add them up.
@@ -147,13 +165,18 @@ def _merge_into(
             connection.execute(database.delete_by_key(table), {"ids": [row["id"] for row in rows]})
         for row in rows:
             merged[tuple(row[key] for key in keys)].merge_row(row)
-    values = [{"ended_at": period, **dict(zip(keys, key, strict=True)), **_columns(table, tally)} for key, tally in merged.items()]
+    values = [
+        {"ended_at": period, **dict(zip(keys, key, strict=True)), **_columns(table, tally)}
+        for key, tally in merged.items()
+    ]
     connection.execute(sa.insert(table), values)
 
 
 def _columns(table: sa.Table, tally: Tally) -> dict[str, Any]:
-    times = {"run_times": tally.run_times.to_text(), "wait_times": tally.wait_times.to_text()} if "run_times" in table.c else {}
-    return {**times, **{column: tally.counts[status] for status, column in COLUMNS.items()}}
+    counts = {column: tally.counts[status] for status, column in COLUMNS.items()}
+    if "run_times" not in table.c:
+        return counts
+    return {"run_times": tally.run_times.to_text(), "wait_times": tally.wait_times.to_text(), **counts}
 
 
 def read_history(connection: sa.Connection, tables: Tables, since: datetime) -> list[Period]:
@@ -175,13 +198,15 @@ def done_by_queue(connection: sa.Connection, tables: Tables, since: datetime) ->
     return {queue: int(done) for queue, done in connection.execute(query)}
 
 
-def read_job_stats(connection: sa.Connection, tables: Tables, since: datetime, queue: str | None = None) -> list[JobStats]:
+def read_job_stats(
+    connection: sa.Connection, tables: Tables, since: datetime, queue: str | None = None
+) -> list[JobStats]:
     """
-    The slowest first, from the start of the period that contains `since`.
+    The statistics of each job name, slowest first, from the start of the period that contains `since`.
     """
     require_v2(connection, tables, "counting runs by job name")
     stats = tables.job_stats.c
-    by_name = defaultdict[str, Tally](Tally)
+    by_name: defaultdict[str, Tally] = defaultdict(Tally)
     query = sa.select(stats.name, stats.done, stats.failed, stats.retried, stats.run_times, stats.wait_times)
     query = query.where(stats.ended_at >= period_of(since), sa.true() if queue is None else stats.queue == queue)
     for row in connection.execute(query).mappings():

@@ -34,7 +34,9 @@ def fold_batch(connection: sa.Connection, tables: Tables, id: int) -> int | None
 
 def cancel_batch(connection: sa.Connection, tables: Tables, id: int) -> bool:
     """
-    Let no member of a batch start any more, nor of the batches in it. Returns False if it was cancelled or finished already.
+    Cancel a batch and its descendants, so that no more members start.
+
+    Returns False if it was cancelled or finished already.
     """
     tree = with_descendants(connection, tables, id)
     _fold_all(connection, tables, tree)
@@ -61,14 +63,14 @@ def forget_batch(connection: sa.Connection, tables: Tables, id: int) -> bool:
 
 def rejoin_batches(connection: sa.Connection, tables: Tables, retried: Mapping[int, int]) -> dict[int, bool]:
     """
-    Let retried jobs count as pending again, which reopens their batches and all around them.
+    Let retried jobs count as pending again, which reopens their batches and the ancestors of those.
 
     Args:
         retried: how many jobs of each batch.
 
     Returns:
-        The batches that take them back, and whether a failure can stop each. The jobs of a cancelled or forgotten batch run without it, as
-        they would be skipped otherwise.
+        The batches that take them back, and whether a failure can stop each. The jobs of a cancelled or forgotten batch
+        run without it, as they would be skipped otherwise.
     """
     known = with_ancestors(connection, tables, retried)
     _fold_all(connection, tables, known)  # first, or a retry could hide a failure from `on_failure`
@@ -77,7 +79,8 @@ def rejoin_batches(connection: sa.Connection, tables: Tables, retried: Mapping[i
     rejoined = retried.keys() & around.keys()
     append_changes(connection, tables, {id: Change(pending=retried[id], failed=-retried[id]) for id in rejoined})
     _fold_all(connection, tables, around)
-    lift_stop(connection, tables, [id for id, row in around.items() if row.stop and row.stop_on_failure])  # not that of a join
+    # A join that was stopped by a cancellation has no `stop_on_failure`, and stays stopped.
+    lift_stop(connection, tables, [id for id, row in around.items() if row.stop and row.stop_on_failure])
     erase_success(connection, tables, with_ancestors(connection, tables, retried.keys() - rejoined))
     can_stop: dict[int, bool] = {}
     for id, row in around.items():

@@ -33,7 +33,7 @@ __all__ = ["cancel_job", "clear_jobs", "ending_of", "reading"]
 
 def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: str | None = None) -> Ending:
     """
-    The ending of a row that no settlement ends: it fails, or is skipped.
+    The ending of a job that is removed without a settlement: failed if there is a failure, otherwise skipped.
     """
     headers = {}
     with suppress(ArgumentError):  # a damaged row
@@ -87,13 +87,15 @@ def cancel_job(transition: Transition, id: int) -> bool:
 
 def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     """
-    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many. Notices and jobs with steps stay.
+    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many. Notices and jobs
+    with steps stay.
     """
     connection = transition.connection
     tables = transition.tables
     waiting = reading(tables).add_columns(tables.jobs.c.queue).where(is_unstarted(tables.jobs))
     rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
-    endings = [ending_of(row, row.priority) for row in rows if row.queue == queue and row.name not in NOTICE_NAMES.values()]
+    in_queue = [row for row in rows if row.queue == queue]
+    endings = [ending_of(row, row.priority) for row in in_queue if row.name not in NOTICE_NAMES.values()]
     return len(endings) - len(transition.remove(endings))
 
 

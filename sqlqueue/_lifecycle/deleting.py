@@ -1,8 +1,8 @@
 """
 Deleting a job in the application's transaction, at any isolation level.
 
-Only the job and its unique key are locked. Its turn, its slot of a limit and its batch are left to the repair of the workers, who would
-otherwise wait for that transaction.
+Only the job and its unique key are locked. Its turn, its slot of a limit and its batch are left to the repair of the
+workers, who would otherwise wait for that transaction.
 """
 
 from __future__ import annotations
@@ -29,8 +29,9 @@ MAX_ID = 2**63 - 1
 
 def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wanted: int | str) -> bool:
     """
-    Remove the job with this id or this stored unique key, unless it is leased or has steps. It counts as skipped. Returns whether there
-    was one.
+    Remove the job with this id or this stored unique key, unless it is leased or has steps.
+
+    It counts as skipped. Returns whether there was one.
     """
     if isinstance(wanted, int) and not 0 < wanted <= MAX_ID:
         return False
@@ -42,12 +43,16 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
     if isinstance(wanted, int):
         finding = waiting.where(jobs.id == wanted)
     else:
-        finding = waiting.where(jobs.id == sa.select(sa.func.max(keys.job_id)).where(keys.key == wanted).scalar_subquery())
-        finding = finding.where(jobs.unique_key == wanted)
+        owner_id = sa.select(sa.func.max(keys.job_id)).where(keys.key == wanted).scalar_subquery()
+        finding = waiting.where(jobs.id == owner_id, jobs.unique_key == wanted)
     tried: set[int] = set()
     with database.avoiding_scans(connection):
-        # First without a lock: InnoDB would lock a running job, or for a missing one the gap that all pushes go into.
-        while len(tried) < KEY_ROUNDS and (seen := connection.execute(finding).first()) is not None and seen.id not in tried:
+        while len(tried) < KEY_ROUNDS:
+            # Read without a lock first: InnoDB would lock a running job or, for a missing job, the gap that all pushes
+            # insert into.
+            seen = connection.execute(finding).first()
+            if seen is None or seen.id in tried:
+                break
             tried.add(seen.id)  # while we wait for its lock, another transaction may give the key to a new job
             if was_claimed_meanwhile(connection, tables, jobs.id == seen.id, jobs.created_at == seen.created_at):
                 return False
@@ -60,7 +65,7 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
 
 class _Deletion(Transition):
     """
-    It is never finished, so it locks no turn and no limit.
+    A transition whose `finish` is never called, so that it locks no turn and no limit.
     """
 
     def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry, key: str | None) -> None:
@@ -68,11 +73,14 @@ class _Deletion(Transition):
         self._key = key
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
-        # Even under `unique_for`: the next push would be dropped as the duplicate of a job that never runs.
+        # Delete the key even under `unique_for`. Otherwise the next push would be dropped as the duplicate of a job
+        # that never runs.
         keys = self.tables.keys.c
         for ending in endings:
             self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == ending.id))
         return FreedKeys()
 
     def _record_children(self, endings: Sequence[Ending]) -> None:
-        return  # a parent that ends would wait for this transaction. Its join takes a child without a record for deleted
+        # Record nothing, or a parent that ends would wait for this transaction. A join treats a child without a record
+        # as deleted.
+        return

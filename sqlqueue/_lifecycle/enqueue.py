@@ -1,5 +1,7 @@
 """
-The one way into the jobs table: for pushes, batches, links, callbacks and schedules. Ids follow the order in which jobs are given.
+The one way into the jobs table: for pushes, batches, links, callbacks and schedules.
+
+Ids follow the order in which jobs are given.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ __all__ = ["Written", "enqueue"]
 @dataclass(slots=True)
 class Written:
     """
-    What was written of some jobs, chains and batches.
+    The result of writing some jobs, chains and batches.
     """
 
     count: int = 0
@@ -39,15 +41,19 @@ class Written:
     """The new jobs, with their ids if these are known."""
 
 
-def enqueue(connection: sa.Connection, tables: Tables, items: Sequence[tuple[Workflow, int | None]], wakes: bool | None = None) -> Written:
+def enqueue(
+    connection: sa.Connection, tables: Tables, items: Sequence[tuple[Workflow, int | None]], wakes: bool | None = None
+) -> Written:
     """
     Write everything that can start now.
 
     Args:
-        items: each with the batch that it is a member of. That batch has to be folded later: an empty batch in it ends at once.
+        items: each with the batch that it is a member of. That batch has to be folded later: an empty batch in it ends
+            at once.
         wakes: whether statements can wake idle workers, if the caller knows.
     """
-    wakes = database_of(connection.dialect).wakes_by_push(connection) if wakes is None else wakes
+    if wakes is None:
+        wakes = database_of(connection.dialect).wakes_by_push(connection)
     # The usual pushes have no workflows and no unique keys.
     plain = [job for job, batch in items if isinstance(job, BoundJob) and batch is None and not job.options.unique]
     if len(plain) == len(items) == 1:
@@ -64,7 +70,7 @@ def enqueue(connection: sa.Connection, tables: Tables, items: Sequence[tuple[Wor
 
 class _Writer:
     """
-    Works through lists instead of recursing, because stored workflows may be nested deeper than Python's stack allows.
+    Writes workflows. It does not recurse, because stored workflows may be nested deeper than Python's stack allows.
     """
 
     def __init__(self, connection: sa.Connection, tables: Tables, wakes: bool) -> None:
@@ -72,19 +78,30 @@ class _Writer:
         self._tables = tables
         self._wakes = wakes
         self._sizes: dict[int, int] = {}
-        """Of the batches written here. Only these are folded: others are shared, and this may be the application's transaction."""
+        """
+        The sizes of the batches written here.
+
+        Only these are folded: others are shared, and this may be the application's transaction.
+        """
         self._is_stopped: dict[int, bool] = {}
         self._to_fold: list[int] = []
 
     def write(self, items: Sequence[tuple[Workflow, int | None]]) -> Written:
         jobs, memberships, batches = self._write_batches(items)
         results = self._write_jobs(jobs, memberships)
-        written = Written(len(items), Pushed(batches[0], created=True) if batches else results[0] if results else None)
+        written = Written(len(items))
+        if batches:
+            written.pushed = Pushed(batches[0], created=True)
+        elif results:
+            written.pushed = results[0]
         written.created = [
-            (job, push.id if push else None) for job, push in zip(jobs, results, strict=True) if push is None or push.created
+            (job, push.id if push else None)
+            for job, push in zip(jobs, results, strict=True)
+            if push is None or push.created
         ]
         if len(written.created) < len(jobs):
-            duplicates = Counter(member.batch for member, pushed in zip(memberships, results, strict=True) if pushed and not pushed.created)
+            by_member = zip(memberships, results, strict=True)
+            duplicates = Counter(member.batch for member, pushed in by_member if pushed and not pushed.created)
             for id in batches:
                 if id in duplicates:
                     self._sizes[id] -= duplicates.pop(id)
@@ -100,20 +117,23 @@ class _Writer:
                 self._to_fold.append(folded.parent)
             self.write(folded.following)
 
-    def _write_batches(self, items: Sequence[tuple[Workflow, int | None]]) -> tuple[list[BoundJob], list[Membership], list[int]]:
+    def _write_batches(
+        self, items: Sequence[tuple[Workflow, int | None]]
+    ) -> tuple[list[BoundJob], list[Membership], list[int]]:
         """
         Returns the jobs that can start, in order, what each belongs to, and the ids of the new batches.
         """
-        jobs = list[BoundJob]()
-        memberships = list[Membership]()
-        batches = list[int]()
+        jobs: list[BoundJob] = []
+        memberships: list[Membership] = []
+        batches: list[int] = []
         stack = list(reversed(items))
         while stack:
             item, parent = stack.pop()
             part, chain = (item, None) if isinstance(item, BoundJob) else split(item)
             membership = STANDALONE if chain is None and parent is None else Membership(chain, parent)
             if isinstance(part, Batch):
-                batches.append(id := self._write_batch(part, membership))
+                id = self._write_batch(part, membership)
+                batches.append(id)
                 stack += [(member, id) for member in reversed(part.members)]
             else:
                 jobs.append(part)
@@ -136,7 +156,8 @@ class _Writer:
         """
         connection = self._connection
         tables = self._tables
-        keys, reserved = choose_keys(connection, tables, {index: job for index, job in enumerate(jobs) if job.options.unique})
+        unique_jobs = {index: job for index, job in enumerate(jobs) if job.options.unique}
+        keys, reserved = choose_keys(connection, tables, unique_jobs)
         owners: list[tuple[str, int, KeyPolicy]] = []
         results: list[Pushed | None] = []
         for is_unique, indexes in groupby(range(len(jobs)), keys.__contains__):
@@ -153,7 +174,8 @@ class _Writer:
                 if key is None or key in reserved:
                     id = insert_job(connection, tables, job, self._wakes, key, membership=membership)
                     results.append(Pushed(id, created=True))
-                    owners += [] if key is None else [(key, id, KeyPolicy.of(job.options))]
+                    if key is not None:
+                        owners.append((key, id, KeyPolicy.of(job.options)))
                 else:
                     results.append(insert_unique_job(connection, tables, job, self._wakes, key, membership=membership))
         own_keys(connection, tables, owners)

@@ -22,6 +22,8 @@ __all__ = ["store_findings"]
 
 def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[int, Findings]) -> None:
     """
+    Write each job's findings into its headers.
+
     Args:
         findings: by the ids of at most 500 jobs that this transaction has locked.
     """
@@ -29,7 +31,8 @@ def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[
         return
     changes = {}
     # A delivery does not show all headers, and a checkpoint may have added one.
-    for id, text in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": sorted(findings)}).all():
+    query = _reading(tables, database_of(connection.dialect))
+    for id, text in connection.execute(query, {"ids": sorted(findings)}).all():
         with suppress(ArgumentError):  # a damaged row stays as it is
             headers = from_json(text or "{}") | FINDINGS.entry(findings[id])
             if findings[id] == NO_FINDINGS:
@@ -40,4 +43,5 @@ def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[
 
 @built_once
 def _reading(tables: Tables, database: Database) -> Query:
-    return by_primary_key(sa.select(tables.jobs.c.id, tables.jobs.c.headers).where(database.among(tables.jobs.c.id)), tables.jobs)
+    jobs = tables.jobs.c
+    return by_primary_key(sa.select(jobs.id, jobs.headers).where(database.among(jobs.id)), tables.jobs)

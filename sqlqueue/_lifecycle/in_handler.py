@@ -26,8 +26,10 @@ __all__ = ["complete_in_handler", "needs_lock"]
 
 def needs_lock(connection: sa.Connection) -> bool:
     """
-    Whether the row has to be locked before the handler starts. Otherwise a renewal meanwhile would make the DELETE fail, or, where rows
-    cannot be locked, a transaction that reads first could not write later.
+    Whether the row has to be locked before the handler starts.
+
+    Otherwise a renewal meanwhile would make the DELETE fail, or, where rows cannot be locked, a transaction that reads
+    first could not write later.
     """
     database = database_of(connection.dialect)
     return not database.locks_rows or database.has_strict_snapshots(connection)
@@ -35,10 +37,11 @@ def needs_lock(connection: sa.Connection) -> bool:
 
 def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, jobs: Sequence[HeldJob]) -> None:
     """
-    Remove done jobs. Their worker hands on turns and slots after the commit: an old snapshot would not show who is next.
+    Remove done jobs. Their worker hands on turns and slots after the commit: an old snapshot would not show who is
+    next.
 
     Raises:
-        StaleDelivery: a row is not its delivery's any more. Roll back.
+        StaleDelivery: a delivery no longer holds its job. The caller has to roll back.
     """
     database = database_of(connection.dialect)
     is_watched = database.remembers_reads(connection)
@@ -49,12 +52,13 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
         if is_single and first.batch is None and not needs_row(registry, first):  # the usual job
             delete_row(connection, tables, first, ctid)
         else:
-            _InHandler(connection, tables, registry, ctid).remove([Ending.of(job.delivery, DONE, report=job.report) for job in jobs])
+            endings = [Ending.of(job.delivery, DONE, report=job.report) for job in jobs]
+            _InHandler(connection, tables, registry, ctid).remove(endings)
 
 
 class _InHandler(Transition):
     """
-    The rows are not locked beforehand. Their DELETE is fenced instead, and a rollback undoes the rest.
+    A transition whose rows are not locked beforehand. Their DELETE is fenced instead, and a rollback undoes the rest.
     """
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:

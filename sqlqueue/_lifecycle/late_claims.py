@@ -1,8 +1,8 @@
 """
 Finds a claim that the caller's snapshot is too old to show, before the caller locks the job.
 
-At REPEATABLE READ, InnoDB keeps the lock on a row that no longer matches. The running job could not be renewed until the caller's
-transaction ends, and would then start a second time.
+At REPEATABLE READ, InnoDB keeps the lock on a row that no longer matches. The running job could not be renewed until
+the caller's transaction ends, and would then start a second time.
 """
 
 from __future__ import annotations
@@ -19,10 +19,13 @@ __all__ = ["was_claimed_meanwhile"]
 
 def was_claimed_meanwhile(connection: sa.Connection, tables: Tables, *is_job: sa.ColumnElement[bool]) -> bool:
     """
-    False also if that cannot be found out, or the caller's lock would do no harm.
+    Whether a fresh read shows that the job is leased or has steps.
+
+    False also if that cannot be determined, or if the caller's lock would do no harm.
 
     Args:
-        is_job: more than its id, as the caller may have changed to another database with USE.
+        is_job: conditions that identify the job. Its id is not enough, as the caller may have changed to another
+            database with USE.
     """
     if not has_old_snapshot(connection):
         return False

@@ -1,7 +1,8 @@
 """
 Notices: jobs that tell Celery or Dramatiq that one of its tasks has ended without it.
 
-A notice is written in the transaction that removes the task, so it is not lost, and that process needs neither the library nor its backend.
+A notice is written in the transaction that removes the task, so it is not lost, and that process needs neither the
+library nor its backend.
 """
 
 from __future__ import annotations
@@ -33,15 +34,15 @@ STOP_SECONDS = 2.0  # until a cancelled task has been stopped, it may overwrite 
 
 def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> list[BoundJob]:
     """
-    Call it while the rows are still there.
+    The notices for those endings that the library does not know of. Call it before the rows are deleted.
     """
-    untold = {
-        job.id: job
-        for job in endings
-        if job.status is not Status.DONE
-        and not job.report.has_told_library
-        and (job.is_task or (job.delivery is not None and RESERVED in job.delivery.payload and open_entry(job.delivery.payload)))
-    }
+    untold = {}
+    for job in endings:
+        if job.status is Status.DONE or job.report.has_told_library:
+            continue
+        payload = {} if job.delivery is None else job.delivery.payload
+        if job.is_task or (RESERVED in payload and open_entry(payload)):
+            untold[job.id] = job
     if not untold:
         return []
     jobs = tables.jobs.c
@@ -51,7 +52,9 @@ def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[End
         job = untold[row.id]
         about = {"name": job.name, "id": row.id, "reason": job.status, "worker": job.worker}
         if job.failure is not None:
-            about |= {"reason": job.failure.reason, "error_class": job.failure.error_class, "error": one_line(job.failure.last_error)}
+            about["reason"] = job.failure.reason
+            about["error_class"] = job.failure.error_class
+            about["error"] = one_line(job.failure.last_error)
         with suppress(ArgumentError):  # a damaged payload names nobody to tell
             notices += notice_of(row.queue, from_json(row.payload), about)
     return notices
@@ -59,13 +62,19 @@ def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[End
 
 def notice_of(queue: str, payload: Mapping[str, Any], ending: Mapping[str, Any]) -> list[BoundJob]:
     """
-    At most one. Clearing a long queue must not fill it again, so a skipped task has a notice only if somebody may wait for it.
+    The notice for one task, or an empty list.
+
+    Clearing a long queue must not fill it again, so a skipped task has a notice only if somebody may wait for it.
     """
     entry = open_entry(payload)
-    if entry is None or (name := NOTICE_NAMES.get(str(entry.get("library")))) is None:
+    if entry is None:
+        return []
+    name = NOTICE_NAMES.get(str(entry.get("library")))
+    if name is None:
         return []
     if ending["reason"] == Status.SKIPPED and not entry.get("awaited"):
         return []
     is_running = ending["reason"] == Reason.CANCELLED and ending.get("worker") is not None
-    options = PushOptions(queue=queue, priority=PRIORITY, max_attempts=MAX_ATTEMPTS, delay=STOP_SECONDS if is_running else None)
+    delay = STOP_SECONDS if is_running else None
+    options = PushOptions(queue=queue, priority=PRIORITY, max_attempts=MAX_ATTEMPTS, delay=delay)
     return [BoundJob(name, ended(payload, ending), options, cast(Any, None))]

@@ -24,12 +24,17 @@ __all__ = ["failure_jobs"]
 NOT_ITS_FAILURE = (Reason.CANCELLED, Reason.DAMAGED)
 
 
-def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, failed: Sequence[Ending]) -> list[BoundJob]:
+def failure_jobs(
+    connection: sa.Connection, tables: Tables, registry: Registry, failed: Sequence[Ending]
+) -> list[BoundJob]:
     """
-    Call it while the rows of the failed jobs are still there.
+    The `on_failure` jobs of these failed jobs. Call it before their rows are deleted.
     """
     at_fault = [job for job in failed if job.failure is not None and job.failure.reason not in NOT_ITS_FAILURE]
-    targets = {job.id: target for job in at_fault if (target := registry.handler_options(job.name).on_failure)}
+    targets = {}
+    for job in at_fault:
+        if target := registry.handler_options(job.name).on_failure:
+            targets[job.id] = target
     if not targets:
         return []
     jobs = tables.jobs.c

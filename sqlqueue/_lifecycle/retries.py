@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
@@ -32,8 +32,8 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
     """
     Put up to 500 jobs back as they were pushed. Returns how many: another call may have been faster.
 
-    Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key only if that is
-    free, and belongs to its batch unless that was cancelled.
+    Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key
+    only if that is free, and belongs to its batch unless that was cancelled.
     """
     database = database_of(connection.dialect)
     rows = connection.execute(_locking(tables, database), {"ids": ids}).all()
@@ -56,11 +56,13 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
         if old in keys:
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
     with_steps = [row.id for row in rows if row.has_steps]
-    lift_stop(connection, tables, open_joins(connection, tables, with_steps))  # the children that a cancellation has not skipped yet
+    # Resume the children that a cancellation has not skipped yet.
+    lift_stop(connection, tables, open_joins(connection, tables, with_steps))
     for old in renumbered.keys() & with_steps:
-        connection.execute(sa.update(tables.steps).where(tables.steps.c.job_id == old).values(job_id=renumbered[old]))
-        connection.execute(sa.update(tables.signals).where(tables.signals.c.job_id == old).values(job_id=renumbered[old]))
-    store_findings(connection, tables, {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings})
+        for table in (tables.steps, tables.signals):
+            connection.execute(sa.update(table).where(table.c.job_id == old).values(job_id=renumbered[old]))
+    cleared = {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings}
+    store_findings(connection, tables, cleared)
     delete_failed(connection, tables, [row.id for row in rows])
     admission = Admission(connection, tables)
     for row in rows:
@@ -99,18 +101,23 @@ def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[
         policy = KeyPolicy(until_started=str(row.token).endswith(HELD_KEY_UNTIL_STARTED))
         if key not in holders and (key in free or take_back_key(connection, tables, key, row.id, policy)):
             holders[key] = row.id
-            owners += [(key, row.id, policy)] if key in free else []
+            if key in free:
+                owners.append((key, row.id, policy))
     own_keys(connection, tables, owners)
     return {id: key for key, id in holders.items()}
 
 
 def _new_deadline(row: sa.Row[Any]) -> datetime | None:
-    return None if row.deadline is None else row.now + max(EARLIEST - row.now, min(row.deadline - row.created_at, LATEST - row.now))
+    if row.deadline is None:
+        return None
+    retried_at: datetime = row.now
+    allowed: timedelta = row.deadline - row.created_at
+    return retried_at + max(EARLIEST - retried_at, min(allowed, LATEST - retried_at))
 
 
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
-    columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"))
+    columns = tables.failed.c["id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"]
     has_findings = tables.failed.c.headers.contains(FINDINGS.name).label("has_findings")
     query = sa.select(*columns, has_findings, has_steps(tables.failed).label("has_steps"), now().label("now"))
     return database.lock_by_key(query, tables.failed)

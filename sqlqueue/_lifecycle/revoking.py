@@ -1,5 +1,7 @@
 """
-Revoking Celery's tasks. Each payload lists the keys that revoke it, so nobody has to find its row, and it may be sent later.
+Revoking Celery's tasks.
+
+Each payload lists the keys that revoke it, so nobody has to find its row, and it may be sent later.
 """
 
 from __future__ import annotations
@@ -29,11 +31,15 @@ def revocation_key(text: str) -> str:
 
 def revocation_keys(delivery: Delivery) -> Sequence[str]:
     keys = (open_entry(delivery.payload) or {}).get("revoked_by")
-    return [key for key in keys if isinstance(key, str) and key.isascii() and key.isprintable()] if isinstance(keys, list) else ()
+    if not isinstance(keys, list):
+        return ()
+    return [key for key in keys if isinstance(key, str) and key.isascii() and key.isprintable()]
 
 
 def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, terminate: bool) -> None:
     """
+    Revoke the tasks that list one of these keys.
+
     Args:
         terminate: also ask the workers to cancel such tasks that are running.
     """
@@ -48,11 +54,11 @@ def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, te
 
 def find_revoked(connection: sa.Connection, tables: Tables, deliveries: Collection[Delivery]) -> set[int]:
     """
-    The ids of those that are revoked tasks.
+    The ids of the deliveries that are revoked tasks.
     """
     keys = {job.id: revocation_keys(job) for job in deliveries}
     query = _revoked(tables, database_of(connection.dialect))
-    groups = in_groups(sorted(set[str]().union(*keys.values())))
+    groups = in_groups(sorted({key for own in keys.values() for key in own}))
     revoked = {key for group in groups for key in connection.scalars(query, {"ids": group})}
     return {id for id, own in keys.items() if not revoked.isdisjoint(own)} if revoked else set()
 

@@ -1,5 +1,6 @@
 """
-A task's own retry: the new message replaces the old one in its row, so the job keeps its id, its turn and its unique key.
+A task's own retry: the new message replaces the old one in its row, so the job keeps its id, its turn and its unique
+key.
 """
 
 from __future__ import annotations
@@ -22,15 +23,16 @@ __all__ = ["rewrite_rows"]
 
 def rewrite_rows(connection: sa.Connection, tables: Tables, rewrites: Sequence[tuple[Delivery, Rewrite]]) -> None:
     """
-    Args:
-        rewrites: of jobs that this transaction has locked.
+    Write the new messages into the rows of their jobs, which this transaction has locked.
     """
     for job, new in rewrites:
         values = {"payload": new.payload, "queue": new.queue, "priority": new.priority, "deadline": new.deadline}
         if job.fair_key:
             values["fair_key"] = f"{fair_prefix(new.queue, new.priority)}{fair_key_in(job.fair_key)}"
         if new.timeout != job.timeout:  # a delivery does not show all headers
-            headers = from_json(connection.scalar(sa.select(tables.jobs.c.headers).where(tables.jobs.c.id == job.id)) or "{}")
+            stored = connection.scalar(sa.select(tables.jobs.c.headers).where(tables.jobs.c.id == job.id))
+            headers = from_json(stored or "{}")
             values["headers"] = to_json(headers | TIMEOUT.entry(new.timeout or 0.0))
         rewrite_task(connection, tables, job.id, values)
-    wake_workers(connection, tables, {new.queue for job, new in rewrites if (new.queue, new.priority) != (job.queue, job.priority)})
+    moved_to = {new.queue for job, new in rewrites if (new.queue, new.priority) != (job.queue, job.priority)}
+    wake_workers(connection, tables, moved_to)

@@ -1,11 +1,11 @@
 """
 The start of a task that must not be repeated after a death.
 
-Just before it starts, its attempt is made its last one. Until then it can wait in a worker's memory like any job, and comes back if that
-worker dies, as a message does that Celery has not acknowledged. A settlement takes the mark back.
+Just before it starts, its attempt is made its last one. Until then it can wait in a worker's memory like any job, and
+comes back if that worker dies, as a message does that Celery has not acknowledged. A settlement takes the mark back.
 
-Like Celery's acknowledgement, a mark does not wait for the disk. If the database loses it in a crash, and the task's lease ends
-without a settlement, the task runs again.
+Like Celery's acknowledgement, a mark does not wait for the disk. If the database loses it in a crash, and the task's
+lease ends without a settlement, the task runs again.
 """
 
 from __future__ import annotations
@@ -25,7 +25,9 @@ __all__ = ["mark_all", "mark_each"]
 
 def mark_all(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]) -> bool:
     """
-    One statement for tasks of one claim. Returns False if one of them may be stale or revoked. Then `mark_each` has to find out.
+    Mark the tasks of one claim with one statement.
+
+    Returns False if one of them may be stale or revoked. Then `mark_each` has to find out which.
     """
     keys = [key for job in jobs for key in revocation_keys(job)]
     return mark_started(connection, tables, jobs, keys) == len(jobs)
@@ -33,7 +35,7 @@ def mark_all(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]
 
 def mark_each(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]) -> set[int]:
     """
-    Returns the ids of those that may start: they are still ours, and were not revoked since their claim.
+    Mark tasks one by one. Returns the ids of those that may start: still ours, and not revoked since their claim.
     """
     revoked = find_revoked(connection, tables, jobs)
     marked = set()

@@ -1,8 +1,9 @@
 """
 Suspending a job until its wait ends, and waking it earlier.
 
-A suspended job is released like any other, and is due at its timeout. What it waits for may have happened since its handler looked, so the
-settlement looks again. A lock that both sides take rules out a lost wakeup: on the key's row for a signal, on the job's row for a join.
+A suspended job is released like any other, and is due at its timeout. What it waits for may have happened since its
+handler looked, so the settlement looks again. A lock that both sides take rules out a lost wakeup: on the key's row for
+a signal, on the job's row for a join.
 """
 
 from __future__ import annotations
@@ -25,15 +26,14 @@ from .._steps.signals import WAITING, lock_waits
 __all__ = ["suspension_delays", "wake_parents", "wake_receiver"]
 
 LOCKED_SIGNAL_DELAY = 0.5
-"""Until a job looks again whether the open transaction of a sender has ended."""
+"""Seconds until a job checks again whether the open transaction of a sender has ended."""
 
 
-def suspension_delays(connection: sa.Connection, tables: Tables, waits: Sequence[tuple[Delivery, Suspension]]) -> dict[int, float]:
+def suspension_delays(
+    connection: sa.Connection, tables: Tables, waits: Sequence[tuple[Delivery, Suspension]]
+) -> dict[int, float]:
     """
-    In how many seconds each job is due.
-
-    Args:
-        waits: of jobs that this transaction has locked.
+    The seconds until each suspended job is due, by id. This transaction must have locked the jobs.
     """
     signals = lock_waits(connection, tables, [wait.key for _, wait in waits if wait.key is not None])
     unfinished = unfinished_batches(connection, tables, [wait.batch for _, wait in waits if wait.batch is not None])
@@ -46,16 +46,19 @@ def suspension_delays(connection: sa.Connection, tables: Tables, waits: Sequence
         elif signal != WAITING or (wait.batch is not None and wait.batch not in unfinished):
             due = job.clock()
         # At its deadline, the claim fails it. Until then the wait may still end in time.
-        delays[job.id] = max((due if job.expires is None else min(due, job.expires)) - job.clock(), 0.0)
+        if job.expires is not None:
+            due = min(due, job.expires)
+        delays[job.id] = max(due - job.clock(), 0.0)
     return delays
 
 
 def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | None:
     """
-    Make a job due that is suspended for a signal, in the sender's transaction. Returns its queue then.
+    Wake a job that is suspended for a signal, in the sender's transaction. Returns its queue if it was woken.
     """
     if has_old_snapshot(connection):
-        # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that all pushes go into.
+        # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that
+        # all pushes go into.
         query = sa.select(~has_lease(tables.jobs)).where(tables.jobs.c.id == id)
         fresh = read_fresh(connection, lambda other: other.scalars(query).all())
         if fresh is not None and not any(fresh or connection.scalars(query).all()):  # the caller may have written it
@@ -65,10 +68,10 @@ def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | N
 
 def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[int]) -> None:
     """
-    Make the jobs due that are suspended for these batches, which have finished.
+    Wake the jobs that are suspended for these batches, which have finished.
     """
     if ids := sorted(parents_of(connection, tables, batches)):
-        # Also a running job is locked: its settlement then comes either before this transaction, or after it.
+        # Lock running jobs too: their settlement then comes either before this transaction, or after it.
         locking = database_of(connection.dialect).lock_by_key(sa.select(tables.jobs.c.id), tables.jobs, wait=True)
         for id in connection.scalars(locking, {"ids": ids}).all():
             wake_suspended(connection, tables, id, Kind.JOIN)

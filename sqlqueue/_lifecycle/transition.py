@@ -48,14 +48,14 @@ class FollowUp:
     """
 
     batches: set[int] = field(default_factory=set)
-    """To fold."""
+    """The batches to fold."""
     keys: set[Key] = field(default_factory=set)
-    """Their next jobs were locked."""
+    """The keys whose next job was locked by another transaction."""
     has_woken: bool = False
     """Some jobs are back at their old positions in the queue, or are new in a lane that may not be known."""
     is_repair: bool = False
     unparked: Sequence[sa.Row[Any]] = ()
-    """The `queue`, `priority` and `due_at` of each."""
+    """The `queue`, `priority` and `due_at` of each unparked job."""
 
 
 def needs_row(registry: Registry, delivery: Delivery) -> bool:
@@ -72,7 +72,8 @@ class Transition:
 
     Args:
         ctid: where to read the row, if it is about a single job. See `checked_ctid`.
-        locked: like `watch`, see `Admission`.
+        locked: see `Admission`.
+        watch: see `Admission`.
     """
 
     def __init__(
@@ -95,9 +96,11 @@ class Transition:
 
     def remove(self, endings: Sequence[Ending], *, ignore_locked_keys: bool = False) -> set[int]:
         """
-        Remove jobs that this transaction has locked. This frees their unique keys, records them as failed or finished, writes the next
-        links of their chains, their `on_failure` jobs and their notices, counts them in their batches and joins, deletes their steps, and
-        hands on their turns and slots.
+        Remove jobs that this transaction has locked.
+
+        This frees their unique keys, records them as failed or finished, writes the next links of their chains, their
+        `on_failure` jobs and their notices, counts them in their batches and joins, deletes their steps, and hands on
+        their turns and slots.
 
         Returns:
             The ids of the jobs that have to stay, because an open transaction has locked their unique key.
@@ -105,7 +108,8 @@ class Transition:
         staying: set[int] = set()
         for group in in_groups(endings):
             keys = self._free_keys([ending for ending in group if ending.has_key])
-            staying |= set() if ignore_locked_keys else keys.locked
+            if not ignore_locked_keys:
+                staying |= keys.locked
             leaving, links = self._read_links([ending for ending in group if ending.id not in staying])
             if not leaving:
                 continue
@@ -113,21 +117,25 @@ class Transition:
             if failed:
                 self._record_failures(failed, keys)
             following = failure_jobs(self.connection, self.tables, self.registry, failed)
-            if following := following + notice_jobs(self.connection, self.tables, leaving):
+            following += notice_jobs(self.connection, self.tables, leaving)
+            if following:
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
                 self._has_pushed = True
             if self.registry.keeps_jobs:
                 record_finished(self.connection, self.tables, self.registry, leaving, self.ctid)
-            self._record_children([ending for ending in leaving if ending.lineage is not None and isinstance(ending.batch, int)])
+            children = [ending for ending in leaving if ending.lineage is not None and isinstance(ending.batch, int)]
+            self._record_children(children)
             self._delete(leaving)
-            delete_steps(self.connection, self.tables, [job.id for job in leaving if job.has_steps and job.status is not Status.FAILED])
+            with_steps = [ending.id for ending in leaving if ending.has_steps and ending.status is not Status.FAILED]
+            delete_steps(self.connection, self.tables, with_steps)
             self._account_for(leaving, links)
         return staying
 
     def complete(self, deliveries: Sequence[Delivery]) -> set[int]:
         """
-        A shortcut of `remove` for done jobs of whose rows nothing is needed: one statement locks and deletes them. Returns the ids of
-        those that were still ours.
+        A shortcut of `remove` for done jobs whose rows need not be read: one statement locks and deletes them.
+
+        Returns the ids of those that were still ours.
         """
         by_token: defaultdict[str, list[int]] = defaultdict(list)
         for delivery in deliveries:
@@ -141,7 +149,7 @@ class Transition:
 
     def completed_by_handler(self, delivery: Delivery) -> None:
         """
-        Do what the transaction of a transactional handler has left.
+        Hand on the turn and the slots of a job that its handler's transaction has deleted, and note its batch.
         """
         self.admission.settled(delivery, stays=False)
         if delivery.batch is not None:
@@ -163,17 +171,21 @@ class Transition:
         """
         Returns the endings, as failures where the rest of a chain cannot be read, and the next links by job id.
         """
-        continuing = {ending.id for ending in endings if ending.is_chained and ending.status in (Status.DONE, Status.DISCARDED)}
+        continuing = {job.id for job in endings if job.is_chained and job.status in (Status.DONE, Status.DISCARDED)}
         if not continuing:
             return endings, {}
         links = read_chains(self.connection, self.tables, continuing, self.ctid)
         damaged = continuing - links.keys()
-        checked = [ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending for ending in endings]
+        checked = [
+            ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending
+            for ending in endings
+        ]
         return checked, links
 
     def _account_for(self, removed: Sequence[Ending], links: Mapping[int, Workflow]) -> None:
         if links:
-            enqueue(self.connection, self.tables, [(links[ending.id], ending.batch) for ending in removed if ending.id in links])
+            next_links = [(links[ending.id], ending.batch) for ending in removed if ending.id in links]
+            enqueue(self.connection, self.tables, next_links)
         # On SQLite a damaged job can have anything in `batch_id`.
         if members := [(ending.batch, ending) for ending in removed if isinstance(ending.batch, int)]:
             # The next link of a chain is still the same member.
@@ -188,7 +200,7 @@ class Transition:
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         """
-        `deleting.py` overrides this.
+        `deleting.py` and `in_handler.py` override this.
         """
         return free_keys(self.connection, self.tables, [ending.id for ending in endings])
 

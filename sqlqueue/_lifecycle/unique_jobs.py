@@ -36,13 +36,19 @@ UNUSED = KeyPolicy(kept_for=-86_400 * 10**6)
 
 
 def insert_unique_job(
-    connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, key: str, *, membership: Membership = STANDALONE
+    connection: sa.Connection,
+    tables: Tables,
+    job: BoundJob,
+    wakes: bool,
+    key: str,
+    *,
+    membership: Membership = STANDALONE,
 ) -> Pushed:
     """
     Write a job and its unique key. If another job holds the key, write nothing, or replace that job if it still waits.
 
-    The key is written first. So the insert waits only for open transactions with the same key, its answer is newer than any
-    snapshot, and a duplicate uses no id.
+    The key is written first. So the insert waits only for open transactions with the same key, its answer is newer than
+    any snapshot, and a duplicate uses no id.
     """
     policy = KeyPolicy.of(job.options)
     if database_of(connection.dialect).writes_two_tables:
@@ -62,10 +68,14 @@ def insert_unique_job(
     return Pushed(id, created=True)
 
 
-def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, BoundJob]) -> tuple[dict[int, str], set[str]]:
+def choose_keys(
+    connection: sa.Connection, tables: Tables, jobs: Mapping[int, BoundJob]
+) -> tuple[dict[int, str], set[str]]:
     """
-    The key of each unique job: the spelling that is taken, or else the present one. Several keys are all locked before the first job is
-    written. Also returns those of them that are free and that only one of the jobs asks for.
+    The key of each unique job: the spelling that is taken, or else the present one.
+
+    Several keys are all locked before the first job is written. Also returns those of them that are free and that only
+    one of the jobs asks for.
     """
     spellings: dict[int, Spellings] = {}
     contested: set[str] = set()  # spellings that may be left unused
@@ -77,10 +87,17 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
     wanted = [key for spelled in spellings.values() for key in spelled.locked]
     if len(wanted) <= 1 and not any(spelled.rivals for spelled in spellings.values()):
         return dict(zip(jobs, wanted, strict=True)), set()
-    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index].locked}
-    # Pushes that meet at an unused spelling all change its row. They would deadlock after shared locks, or in another order.
+    replacing: set[str] = set()
+    for index, job in jobs.items():
+        if job.options.on_conflict == "replace":
+            replacing.update(spellings[index].locked)
+    # Pushes that share an unused spelling all change its row. They would deadlock if they took shared locks first, or
+    # locked the rows in different orders.
     free = reserve_keys(connection, tables, set(wanted), replacing | contested, one_by_one=bool(contested))
-    chosen = {index: next((key for key in spelled.locked if key not in free), spelled.locked[0]) for index, spelled in spellings.items()}
+    chosen = {
+        index: next((key for key in spelled.locked if key not in free), spelled.locked[0])
+        for index, spelled in spellings.items()
+    }
     rivals = [(index, key) for index, spelled in spellings.items() if chosen[index] in free for key in spelled.rivals]
     taken = taken_by_now(connection, tables, {key for _, key in rivals})
     chosen |= {index: key for index, key in rivals if key in taken}
@@ -91,11 +108,14 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
 
 def _taken_spelling(connection: sa.Connection, tables: Tables, spellings: Spellings) -> Spellings | None:
     """
-    If a read finds one that is taken, only that one is locked. So ordinary duplicates do not wait for each other.
+    If a plain read finds a spelling that is taken, return that as the only one to lock.
+
+    That way ordinary duplicates do not wait for each other.
     """
     current = [*spellings.locked, *spellings.rivals] if _are_several(spellings) else []
     taken = taken_among(connection, tables, {*spellings.read, *current})
-    if (key := next((key for key in (*spellings.read, *current) if key in taken), None)) is None:
+    key = next((key for key in (*spellings.read, *current) if key in taken), None)
+    if key is None:
         return None
     return Spellings([key], rivals=[other for other in current if other != key])  # its job may have ended since
 
@@ -127,11 +147,14 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
 
 def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> Sequence[str | None]:
     """
-    Lock a job if it still waits. A job whose lease has ended does not wait: its worker may yet complete it. Returns nothing if it does not
-    wait, otherwise its order key, as far as that was read.
+    Lock a job if it still waits.
 
-    An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the running job locked,
-    and its lease could not be renewed before the caller commits. That is also why only jobs are locked that were seen waiting.
+    A job whose lease has ended does not wait: its worker may yet complete it. Returns nothing if it does not wait,
+    otherwise its order key, as far as that was read.
+
+    An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the
+    running job locked, and its lease could not be renewed before the caller commits. That is also why only jobs are
+    locked that were seen waiting.
     """
     if was_claimed_meanwhile(connection, tables, tables.jobs.c.id == id, tables.jobs.c.unique_key == key):
         return []

@@ -38,7 +38,7 @@ LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
 
 class FreedKeys(NamedTuple):
     """
-    Job ids.
+    What `free_keys` has found, as sets of job ids.
     """
 
     locked: Set[int] = frozenset()
@@ -63,12 +63,17 @@ def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> 
     locked = set(connection.scalars(_keys_present(tables, database), {"ids": missing})) if missing else set()
     ours = [row for row in held if names.get(row.job_id) == row.key]
     _end_keys(connection, tables, ours)
-    return FreedKeys({id for id, name in names.items() if name in locked}, {row.job_id for row in ours if row.owner == UNTIL_STARTED})
+    return FreedKeys(
+        locked={id for id, name in names.items() if name in locked},
+        until_started={row.job_id for row in ours if row.owner == UNTIL_STARTED},
+    )
 
 
 def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: int) -> None:
     """
-    Free a key in a handler's transaction, which cannot try again later. Waits for open transactions that have pushed a duplicate.
+    Free a key in a handler's transaction, which cannot try again later.
+
+    Waits for open transactions that have pushed a duplicate.
     """
     keys = tables.keys.c
     plan = database_of(connection.dialect).plan_comment()
@@ -79,10 +84,11 @@ def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: in
 
 def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
     """
-    Free the key that a job holds until it starts. Returns False if it must not start now: its key or its row is locked elsewhere, or the
-    job is not this delivery's any more.
+    Free the key that a job holds until it starts. Returns False if it must not start now: its key or its row is locked
+    elsewhere, or the job is not this delivery's any more.
     """
-    row = connection.execute(_locking_own_key(tables, database_of(connection.dialect)), {"ids": [id], "token": token}).one_or_none()
+    locking = _locking_own_key(tables, database_of(connection.dialect))
+    row = connection.execute(locking, {"ids": [id], "token": token}).one_or_none()
     if row is None:
         return False
     if row.unique_key is None:
@@ -95,12 +101,13 @@ def free_keys_at_start(
     connection: sa.Connection, tables: Tables, jobs: Collection[tuple[int, str]], *, starting: bool
 ) -> tuple[set[int], set[int]]:
     """
-    Find those of the jobs (id, key) that hold their key until they start, and free the keys if they are `starting`. This transaction
-    has locked the jobs.
+    Find those of the jobs (id, key) that hold their key until they start, and free the keys if they are `starting`.
+
+    This transaction has locked the jobs.
 
     Returns:
-        Their ids, and the ids of jobs whose key a push has locked that is a duplicate. They must not start before that push is committed,
-        or they would not see what was written with it.
+        Their ids, and the ids of jobs whose key is locked by a duplicate push. Those must not start before that push is
+        committed, or they would not see what was written with it.
     """
     database = database_of(connection.dialect)
     found: set[int] = set()
@@ -123,7 +130,7 @@ def free_keys_at_start(
 
 def expired_keys(connection: sa.Connection, tables: Tables, since: datetime) -> tuple[list[str], datetime]:
     """
-    Some of the keys whose time was over after `since` and that no job holds.
+    Some of the keys that expired after `since` and that no job holds.
 
     Returns:
         The keys, and since when to look next time: many keys that waiting jobs hold must not hide the others for ever.
@@ -132,16 +139,18 @@ def expired_keys(connection: sa.Connection, tables: Tables, since: datetime) -> 
     free = [row.key for row in rows if not row.held]
     if len(free) > MAX_DELETED:
         return free[:MAX_DELETED], since
-    return free, rows[-1].expires_at if len(rows) == MAX_SCANNED else LONGEST_AGO
+    next_since = rows[-1].expires_at if len(rows) == MAX_SCANNED else LONGEST_AGO
+    return free, next_since
 
 
 def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
     """
     Delete those of the keys that are still expired and not locked. Returns how many were deleted.
     """
-    ending = list(connection.execute(_locking_expired(tables, database_of(connection.dialect)), {"ids": sorted(keys)}).scalars())
+    database = database_of(connection.dialect)
+    ending = list(connection.execute(_locking_expired(tables, database), {"ids": sorted(keys)}).scalars())
     if ending:
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.keys), {"ids": sorted(ending)})
+        connection.execute(database.delete_by_key(tables.keys), {"ids": sorted(ending)})
     return len(ending)
 
 

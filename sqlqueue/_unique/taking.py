@@ -1,7 +1,8 @@
 """
 Unique keys: which job holds one, and how it is taken, transferred and freed.
 
-Each key is a row of its own, with the id of its job. A push changes it in the caller's transaction, a settlement in one of ours.
+Each key is a row of its own, with the id of its job. A push changes it in the caller's transaction, a settlement in one
+of ours.
 """
 
 from __future__ import annotations
@@ -80,7 +81,9 @@ class KeyPolicy:
 @dataclass(frozen=True, slots=True)
 class KeyOwner:
     """
-    The owner of a key, as the key's row says. If it is neither present nor kept, the key has been taken for the caller's job.
+    The owner of a key, as the key's row says.
+
+    If it is neither present nor kept, the key has been taken for the caller's job.
     """
 
     key: str
@@ -99,17 +102,24 @@ class KeyOwner:
 
 
 def reserve_keys(
-    connection: sa.Connection, tables: Tables, keys: Collection[str], replacing: Container[str] = (), *, one_by_one: bool = False
+    connection: sa.Connection,
+    tables: Tables,
+    keys: Collection[str],
+    replacing: Container[str] = (),
+    *,
+    one_by_one: bool = False,
 ) -> set[str]:
     """
-    `find_owner` for many keys, in sorted order, so that two such transactions cannot deadlock. Returns those that were free.
+    `find_owner` for many keys, in sorted order, so that two such transactions cannot deadlock. Returns those that were
+    free.
 
     Args:
         one_by_one: do not insert the new keys first, which would take them before existing ones that sort earlier.
     """
     free: set[str] = set()
-    for group in () if one_by_one else in_groups(sorted(keys)):
-        free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
+    if not one_by_one:
+        for group in in_groups(sorted(keys)):
+            free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
     for key in sorted(set(keys) - free):
         if not find_owner(connection, tables, key, replacing=key in replacing).alive:
             free.add(key)
@@ -121,7 +131,8 @@ def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing
     Take a key if it is free, and return its owner.
 
     Args:
-        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes it.
+        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes
+            it.
     """
     database = database_of(connection.dialect)
     insert = database.insert_or_lock if replacing else database.insert_if_absent
@@ -134,7 +145,7 @@ def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing
             return owner
         if connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount:
             return KeyOwner(key)
-    raise LockTimeout(f"the unique key had another owner each of {KEY_ROUNDS} times; nothing was written, push again")
+    raise LockTimeout(f"the unique key changed its owner {KEY_ROUNDS} times in a row; nothing was written, push again")
 
 
 def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
@@ -144,14 +155,16 @@ def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: i
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
     if seen is None or seen.job_id != job_id or seen.waiting is not None:
         return False
-    return connection.execute(_transferring(tables), {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}).rowcount == 1
+    values = {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}
+    return connection.execute(_transferring(tables), values).rowcount == 1
 
 
 def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int | None, KeyPolicy]]) -> None:
     """
     Write the ids of new jobs into the keys that were taken for them.
 
-    A push calls it after the INSERT of the jobs. If that fails and the caller commits all the same, the keys count as free.
+    A push calls it after the INSERT of the jobs. If that fails and the caller commits all the same, the keys count as
+    free.
     """
     for keeps, group in groupby(owners, lambda owner: owner[2].kept_for is not None):
         statement = _own_key(tables, keeps, database_of(connection.dialect).plan_comment())
@@ -160,7 +173,7 @@ def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[s
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
     """
-    Transfer a locked key from its owner to another job, or change how its owner holds it. The time of `unique_for` goes on.
+    Transfer a locked key to another job, or change how its owner holds it. This does not restart `unique_for`.
     """
     values = {"taken": owner.key, "old": owner.job_id, "id": job_id, "owner": policy.mark}
     connection.execute(_transferring(tables), values)
@@ -186,7 +199,7 @@ def taken_among(connection: sa.Connection, tables: Tables, keys: Collection[str]
 
 def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
     """
-    Those of the keys that are taken, also by a transaction that the caller's snapshot is too old to show. None is locked or written.
+    Like `taken_among`, but also sees commits that are newer than the caller's snapshot. Locks and writes no key.
     """
     if keys and (has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)):
         return read_fresh(connection, lambda other: taken_among(other, tables, keys)) or set()
@@ -229,18 +242,19 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, replacing: bo
     owner = KeyOwner(key, seen.job_id, seen.waiting is not None, bool(seen.waiting), bool(seen.kept), seen.owner)
     if not owner.present or owner.mark != UNTIL_STARTED or not database.locks_rows:
         return owner
-    # The job must not start before the caller commits: it would not see what the caller has written, and this push, which should make it
-    # run again, would have been dropped as a duplicate.
+    # The job must not start before the caller commits: it would not see what the caller has written, and this push,
+    # which should make it run again, would have been dropped as a duplicate.
     locked = connection.execute(_look_locked(tables, False), {"taken": key}).one_or_none()
     return owner if locked is not None and (locked.job_id, locked.owner) == (seen.job_id, seen.owner) else None
 
 
 def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing: bool) -> KeyOwner | None:
     """
-    Read the key's row as it is now, and find out whether its job exists although the transaction's snapshot may be older than both.
+    Read the key's row as it is now, and find out whether its job exists although the transaction's snapshot may be
+    older than both.
 
-    A job is written with its key. If the snapshot shows the key with this id and no job, the job is gone. If it does not show that key,
-    the job came later and exists.
+    A job is written with its key. If the snapshot shows the key with this id and no job, the job is gone. If it does
+    not show that key, the job came later and exists.
     """
     locked = connection.execute(_look_locked(tables, replacing), {"taken": key}).one_or_none()
     if locked is None:
@@ -263,7 +277,8 @@ def _look(tables: Tables) -> Query:
     return (
         sa.select(keys.job_id, keys.owner, waiting.label("waiting"), kept(tables))
         .where(keys.key == sa.bindparam("taken"))
-        .order_by(keys.job_id.desc())  # our own before the former owner's that an old snapshot still shows: see _own_key
+        # Prefer our own row to the former owner's, which an old snapshot still shows. See `_own_key`.
+        .order_by(keys.job_id.desc())
         .limit(1)
     )
 
@@ -277,10 +292,10 @@ def _taken(tables: Tables) -> Query:
 
 
 @built_once
-def _look_locked(tables: Tables, alone: bool) -> Query:
+def _look_locked(tables: Tables, exclusive: bool) -> Query:
     keys = tables.keys.c
     query = sa.select(keys.job_id, keys.owner, kept(tables)).where(keys.key == sa.bindparam("taken"))
-    return query.with_for_update(read=not alone)
+    return query.with_for_update(read=not exclusive)
 
 
 @built_once
@@ -296,8 +311,10 @@ def _take_over(tables: Tables) -> sa.Update:
 @built_once
 def _own_key(tables: Tables, keeps: bool, plan_comment: str) -> sa.Update:
     """
-    An old snapshot on PostgreSQL shows two rows with this key. Ours is the one without a job. To touch the other one, which was deleted
-    since, would be a serialization error.
+    The UPDATE that writes a job's id into a key that was taken for it.
+
+    An old snapshot on PostgreSQL shows two rows with this key. Ours is the one without a job. To touch the other one,
+    which was deleted since, would be a serialization error.
     """
     keys = tables.keys.c
     ours = sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.job_id.is_(None))

@@ -27,24 +27,30 @@ class Admission:
     """
     What one transaction does to all gates. Change the job rows first, and call `flush` last.
 
-    All keys are locked in one step and in sorted order, one kind after the other, so that two transactions do not deadlock.
+    All keys are locked in one step and in sorted order, one kind after the other, so that two transactions do not
+    deadlock.
 
     Args:
-        locked: if the transaction is one of its `write`. Then locked keys are not handed on, and the caller has to leave out their jobs.
-        watch: that of a worker. Without it, keys that are in the journal return to their rows.
+        locked: pass it if the transaction runs in `locked.write`. Then locked keys are not handed on, and the caller
+            has to leave out their jobs.
+        watch: the worker's watch for old snapshots. Without it, keys that are in the journal return to their rows.
     """
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, locked: LockedKeys | None = None, watch: SnapshotWatch | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        locked: LockedKeys | None = None,
+        watch: SnapshotWatch | None = None,
     ) -> None:
-        self.locked_keys = frozenset[Key]() if locked is None else locked.keys
-        """Another transaction holds them."""
+        self.locked_keys: frozenset[Key] = frozenset() if locked is None else locked.keys
+        """The keys that another transaction holds."""
         self._connection = connection
         self._tables = tables
         self._locked = locked
         self._watch = watch
         self._gates: dict[str, Gate] = {}
-        """Those that the transaction has needed so far."""
+        """The gates that the transaction has needed so far, by kind."""
         self._left: set[Key] = set()
         self._settled: set[tuple[int, str]] = set()
         self._rows_exist = True
@@ -91,7 +97,9 @@ class Admission:
         left = self._left - self.locked_keys
         self._left = set()
         all_keys = left.union(*map(keys_of, claimed))
-        for kind in GATES if all_keys else ():
+        if not all_keys:
+            return
+        for kind in GATES:
             if keys := {key for other, key in all_keys if other == kind}:
                 own = {key for other, key in left if other == kind}
                 with nullcontext() if self._locked is None else self._locked.locking(self._connection, kind, keys):
@@ -130,9 +138,13 @@ class Admission:
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        Up to so many jobs that may run directly after this one, without being admitted themselves.
+        Up to `count` jobs that may run directly after this one, without being admitted themselves.
         """
-        return self._gates[keys[0][0]].followers(delivery, count) if len(keys := keys_of(delivery)) == 1 else ()
+        keys = keys_of(delivery)
+        if len(keys) != 1:
+            return ()
+        kind, _ = keys[0]
+        return self._gates[kind].followers(delivery, count)
 
     def successors(self) -> list[int]:
         """
@@ -146,12 +158,16 @@ class Admission:
 
     def flush(self, *, is_repair: bool = False) -> tuple[list[sa.Row[Any]], set[Key]]:
         """
-        Write everything. Returns the jobs that were unparked, and the keys whose next job is locked by another transaction.
+        Write everything. Returns the jobs that were unparked, and the keys whose next job is locked by another
+        transaction.
         """
         self.lock()
-        if not (gates := self._gates.values()):
+        gates = self._gates.values()
+        if not gates:
             return [], set()
-        successors = [(id, (gate.kind, key)) for gate in gates for id, key in gate.successors(is_repair=is_repair).items()]
+        successors = [
+            (id, (gate.kind, key)) for gate in gates for id, key in gate.successors(is_repair=is_repair).items()
+        ]
         woken, skipped = unpark(self._connection, self._tables, {id for id, _ in successors})
         park(self._connection, self._tables, {name: ids for gate in gates for name, ids in gate.blocked.items()})
         mark_abandoned(self._connection, self._tables, self._abandoned)

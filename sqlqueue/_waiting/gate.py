@@ -33,7 +33,7 @@ def keys_of(delivery: Delivery) -> list[Key]:
 
 def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
     """
-    Those that have keys. It takes many, so that a plain job costs no call.
+    The deliveries that have an order key or a limit. It takes a whole list, so that a plain job costs no call.
     """
     return [job for job in deliveries if job.ordered_by is not None or job.limits]
 
@@ -57,10 +57,13 @@ class Blocker(NamedTuple):
 
 class Gate(ABC):
     """
-    The keys of one kind that one transaction has locked. `Admission` calls these methods in the order in which they stand here.
+    The keys of one kind that one transaction has locked.
 
-    Each key has a row that claims and settlements lock. A job that `blocks` refuses is parked, so the transaction that makes room for it
-    has to name it in `successors`. If nobody does, because a worker has died, `stalls` has to show its key.
+    `Admission` calls these methods in the order in which they stand here.
+
+    Each key has a row that claims and settlements lock. A job that `blocks` refuses is parked, so the transaction that
+    makes room for it has to name it in `successors`. If nobody does, because a worker has died, `stalls` has to show
+    its key.
     """
 
     kind: ClassVar[str]
@@ -117,14 +120,16 @@ class Gate(ABC):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        Up to so many jobs that may run directly after an admitted one, in its stead. The rows have `id`, `name`, `queue` and
-        `priority`, and those of a turn all columns of `read_line`.
+        Up to `count` jobs that may run directly after an admitted one, under its turn or slot.
+
+        The rows have `id`, `name`, `queue` and `priority`. For a turn they have all columns of `read_line`.
         """
         return ()
 
     def block_backlog(self) -> int:
         """
-        Add unclaimed jobs to `blocked` that would be blocked too, if that is known without reading them. Returns how many.
+        Add unclaimed jobs to `blocked` that would be blocked too, if that is known without reading them. Returns how
+        many.
         """
         return 0
 
@@ -146,7 +151,7 @@ class Gate(ABC):
     @abstractmethod
     def in_use(tables: Tables) -> Query:
         """
-        Has a row if any key is in use.
+        A query that returns a row if any key is in use.
         """
 
     @staticmethod
@@ -159,14 +164,16 @@ class Gate(ABC):
     @staticmethod
     def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
         """
-        Scalar queries with their parameters. If one finds a row, a job may wait that goes before the rest of this job's series.
+        Scalar queries for waiting jobs that may have precedence over the rest of this series, and their parameters.
         """
         return [], {}
 
     @abstractmethod
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The keys that need a repair, each with a number that changes when it makes progress. Keys with `holds` need none.
+        The keys that need a repair, each with a number that changes when it makes progress.
+
+        Keys with `holds` need none.
         """
 
     @abstractmethod

@@ -27,9 +27,11 @@ WAIT_MARKS = (*PREFIXES, WAIT_PREFIX)
 """The prefixes that tell what a job waits for from the name of a worker. Both are stored in one column."""
 
 
-def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]) -> dict[Key, int]:
+def stalled_keys(
+    connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]
+) -> dict[Key, int]:
     """
-    The `stalls` of the gates that are in use, which is said for each of `GATES`.
+    The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
     """
     gates = [gate(connection, tables, watch) for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
     holds = current_holds(connection, tables) if gates else set()
@@ -41,6 +43,9 @@ def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tu
     return GATES[kind].rivals(connection, tables, member)
 
 
-def find_blockers(connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> list[Blocker]:
+def find_blockers(
+    connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool
+) -> list[Blocker]:
     gates = (gate(connection, tables) for gate in GATES.values())
-    return [found for gate in gates if (found := gate.explain(row, is_parked=is_parked, shows_keys=shows_keys)) is not None]
+    blockers = (gate.explain(row, is_parked=is_parked, shows_keys=shows_keys) for gate in gates)
+    return [blocker for blocker in blockers if blocker is not None]

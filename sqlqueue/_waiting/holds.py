@@ -1,8 +1,8 @@
 """
 Holds: leases that keep their turn and their slots although their job has left the table.
 
-A cancelled job has one while its handler may still run, and the first job of a series has one for as long as the series lasts. A hold is a
-control, whose value is its length in seconds. Releases since 0.3 respect it.
+A cancelled job has one while its handler may still run, and the first job of a series has one for as long as the series
+lasts. A hold is a control, whose value is its length in seconds. Releases since 0.3 respect it.
 """
 
 from __future__ import annotations
@@ -28,9 +28,11 @@ def start_hold(connection: sa.Connection, tables: Tables, lease: tuple[int, str]
     set_control(connection, tables, _name(lease), str(seconds))
 
 
-def renew_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]], seconds: float) -> set[tuple[int, str]]:
+def renew_holds(
+    connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]], seconds: float
+) -> set[tuple[int, str]]:
     """
-    Returns those that exist and were not locked. To wait for one would delay all other renewals.
+    Extend holds, and return those that were extended. Locked ones are skipped: waiting would delay all other renewals.
     """
     database = database_of(connection.dialect)
     by_name = {_name(lease): lease for lease in leases}
@@ -51,9 +53,10 @@ def current_holds(connection: sa.Connection, tables: Tables) -> set[tuple[int, s
 
 def delete_expired_holds(connection: sa.Connection, tables: Tables) -> None:
     """
-    Not the journal's fence, which a worker may be renewing at this moment.
+    Delete the holds that have expired, except for the journal's fence, which a worker may be renewing at this moment.
     """
-    expired = [(id, token) for (id, token), left in _seconds_left(connection, tables).items() if left <= 0 and token != OWNER]
+    holds = _seconds_left(connection, tables)
+    expired = [(id, token) for (id, token), left in holds.items() if left <= 0 and token != OWNER]
     end_holds(connection, tables, expired)
 
 
@@ -77,5 +80,6 @@ def _reading(tables: Tables) -> Query:
 @built_once
 def _renewal(tables: Tables, database: Database) -> tuple[Query, sa.Update]:
     name = tables.controls.c.name
-    renewing = sa.update(tables.controls).where(name == sa.bindparam("hold")).values(value=sa.bindparam("seconds"), created_at=now())
+    renewing = sa.update(tables.controls).where(name == sa.bindparam("hold"))
+    renewing = renewing.values(value=sa.bindparam("seconds"), created_at=now())
     return database.lock_by_key(sa.select(name), tables.controls), renewing

@@ -1,9 +1,9 @@
 """
 Where the state of busy order keys and limits is kept while PostgreSQL holds an old snapshot.
 
-Vacuum cannot remove old row versions then, and a lookup reads every version of its row. So a busy row is *forwarded*: it is still locked,
-but no longer written. Each change inserts an entry with a higher number into the table of keys and deletes the one before. A descending
-index scan finds the newest at once.
+Vacuum cannot remove old row versions then, and a lookup reads every version of its row. So a busy row is *forwarded*:
+it is still locked, but no longer written. Each change inserts an entry with a higher number into the table of keys and
+deletes the one before. A descending index scan finds the newest at once.
 
 A forwarded row always says that jobs wait, and release 0.3 takes it for held. See `snapshots.py`.
 """
@@ -21,11 +21,22 @@ from .._database.schema import EARLIEST, Query, Tables, built_once
 from .._driver.states import fence
 from ..migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
 
-__all__ = ["FORWARDED", "IDLE_SECONDS", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
+__all__ = [
+    "FORWARDED",
+    "IDLE_SECONDS",
+    "ONE",
+    "OWNER",
+    "Entry",
+    "Journal",
+    "has_prefix",
+    "lease_runs",
+    "name_of",
+    "prefix_of",
+]
 
 ONE = sa.literal_column("1", sa.Integer())  # with a parameter as its LIMIT, PostgreSQL plans each execution anew
-IDLE_SECONDS = 60.0  # without a change, after which a key returns to its own row
-KEPT_FOR = timedelta(days=1)  # an entry that nobody has deleted
+IDLE_SECONDS = 60.0  # a key returns to its own row after this long without a change
+KEPT_FOR = timedelta(days=1)  # how long an entry stays if nobody deletes it
 
 
 class Entry(NamedTuple):
@@ -68,7 +79,9 @@ class Journal:
         missing = {prefix_of(self._kind, key): key for key in keys if key not in self._entries}
         self._entries |= {key: Entry(key) for key in missing.values()}
         # Other databases have forwarded rows only from a copy by release 0.4, during which nothing ran.
-        for group in in_groups(list(missing)) if self._database.walks_dead_rows else ():
+        if not self._database.walks_dead_rows:
+            return
+        for group in in_groups(list(missing)):
             listed = rows_as_json(self._connection.dialect, self._tables.keys, {"key": group})
             rows = self._connection.execute(_newest(self._tables), {"rows": listed}).all()
             self._now = rows[0].now
@@ -86,9 +99,10 @@ class Journal:
         self._changes[key] = None
 
     def flush(self) -> None:
-        self.read(self._changes)  # of a row that is forwarded only now, release 0.3 may have left an entry behind
+        self.read(self._changes)  # release 0.3 may have left an entry behind for a row that is forwarded only now
         table = self._tables.keys
-        for names in in_groups([name_of(self._kind, key, self._numbers[key]) for key in self._changes.keys() & self._numbers.keys()]):
+        replaced = self._changes.keys() & self._numbers.keys()
+        for names in in_groups([name_of(self._kind, key, self._numbers[key]) for key in replaced]):
             self._connection.execute(self._database.delete_by_key(table), {"ids": names})
         rows = [
             {
@@ -129,6 +143,7 @@ def lease_runs(tables: Tables, slot: sa.FromClause) -> sa.Label[bool]:
 def _newest(tables: Tables) -> Query:
     keys = tables.keys.c
     listed = json_rows({"key": tables.keys.c.key.type})
-    entry = sa.select(tables.keys).where(has_prefix(tables, listed.c.key)).order_by(keys.key.desc()).limit(ONE).lateral("entry")
+    entries = sa.select(tables.keys).where(has_prefix(tables, listed.c.key))
+    entry = entries.order_by(keys.key.desc()).limit(ONE).lateral("entry")
     values = entry.c.job_id, entry.c.owner, entry.c.expires_at, entry.c.expires_at <= now(), lease_runs(tables, entry)
     return sa.select(entry.c.key, *values, now().label("now")).select_from(listed.outerjoin(entry, sa.true()))

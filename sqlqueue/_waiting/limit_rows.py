@@ -48,22 +48,26 @@ def is_limit(awaited: object) -> TypeGuard[str]:
     return isinstance(awaited, str) and awaited.startswith(PREFIXES)
 
 
-def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
+def read_slots(
+    connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool
+) -> Iterator[sa.Row[Any]]:
     """
     The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
     """
-    for keys in in_groups([key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]):
+    slot_keys = [key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]
+    for keys in in_groups(slot_keys):
         yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
 
 
 def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int) -> list[str]:
     """
-    All slots of a small limit, which share a statement with those of others. Of a large one, those that are taken.
+    The keys of a limit's slots: all of them for a small limit, which needs no query, or the taken ones for a large one.
     """
     if size <= MAX_LISTED_SLOTS:
         return [f"{limit}/{number}" for number in range(size)]
     key = tables.keys.c.key
-    found = connection.scalars(sa.select(key).where(key.between(f"{limit}/0", f"{limit}/999"), sa.func.length(key) <= len(limit) + 4))
+    in_range = key.between(f"{limit}/0", f"{limit}/999")
+    found = connection.scalars(sa.select(key).where(in_range, sa.func.length(key) <= len(limit) + 4))
     return [slot for slot in found if slot.removeprefix(f"{limit}/").isdigit()]
 
 
@@ -75,7 +79,9 @@ def has_live_lease(connection: sa.Connection, tables: Tables, id: int, token: st
 
 def has_lease_ended(connection: sa.Connection, tables: Tables, id: int) -> bool:
     """
-    False also if the row is locked: a renewal is about to commit, or a transactional handler holds it.
+    Whether a job's lease has expired.
+
+    False if the row is locked: a renewal is about to commit, or a transactional handler holds it.
     """
     jobs = tables.jobs.c
     query = sa.select(jobs.id).where(jobs.id == id, jobs.available_at <= now())
@@ -92,5 +98,6 @@ def locking_limits(tables: Tables, database: Database) -> Query:
 @built_once
 def _slots(tables: Tables, database: Database, lock: bool) -> Query:
     keys = tables.keys.c
-    query = sa.select(keys.key, keys.job_id, keys.owner, (keys.expires_at <= now()).label("has_expired"), lease_runs(tables, tables.keys))
+    has_expired = (keys.expires_at <= now()).label("has_expired")
+    query = sa.select(keys.key, keys.job_id, keys.owner, has_expired, lease_runs(tables, tables.keys))
     return database.lock_by_key(query, tables.keys, wait=True) if lock else query.where(database.among(keys.key))

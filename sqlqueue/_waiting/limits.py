@@ -40,7 +40,7 @@ class _Usage:
     floor: int | None
     """No waiter has a lower rank. None if there are no waiters."""
     forwards: bool = False
-    """The limit is to be in the journal."""
+    """The limit belongs in the journal."""
     holders: dict[int, tuple[int, str]] = field(default_factory=dict)
     """Leases by the numbers of their slots."""
     forwarded: set[int] = field(default_factory=set)
@@ -51,7 +51,7 @@ class _Usage:
 
 class Limits(Gate):
     """
-    Lets so many jobs of a key run at once. A job holds no slot while it waits.
+    Limits how many jobs of a key run at once. A job holds no slot while it waits.
     """
 
     kind = LIMIT
@@ -81,16 +81,23 @@ class Limits(Gate):
         sizes = dict.fromkeys(left, 0)  # the size is not known
         for limit in {limit for delivery in claimed for limit in delivery.limits}:
             sizes[limit.key] = max(limit.size, sizes.get(limit.key, 0))
-        new = [{"key": key + LOCK, "count": size, "expires_at": PARKED} for key, size in sizes.items() if key not in self._usage]
+        new = [
+            {"key": key + LOCK, "count": size, "expires_at": PARKED}
+            for key, size in sizes.items()
+            if key not in self._usage
+        ]
         widths = {}
-        for row in lock_or_insert(self._connection, self._tables.keys, locking_limits(self._tables, self._database), new, exist=exist):
+        locking = locking_limits(self._tables, self._database)
+        for row in lock_or_insert(self._connection, self._tables.keys, locking, new, exist=exist):
             key = row.key.removesuffix(LOCK)
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
-        holds = cache(partial(current_holds, self._connection, self._tables))  # read after the jobs, whose absence they explain
-        # Locked as well, because release 0.2 takes slots without locking the limit.
+        # The holds must be read after the jobs, because a hold explains why a job's row is missing.
+        holds = cache(partial(current_holds, self._connection, self._tables))
+        # The slots are locked as well, because release 0.2 takes them without locking the limit.
         slots = list(read_slots(self._connection, self._tables, widths, lock=True))
-        self._journal.read(row.key for row in (*slots, *(self._usage[key].stored for key in widths)) if row.job_id == FORWARDED)
+        lock_rows = [self._usage[key].stored for key in widths]
+        self._journal.read(row.key for row in (*slots, *lock_rows) if row.job_id == FORWARDED)
         for row in slots:
             key, _, number = row.key.rpartition("/")
             slot: Any = row
@@ -120,8 +127,10 @@ class Limits(Gate):
 
     def blocks(self, delivery: Delivery) -> bool:
         for limit in delivery.limits:
-            if len((usage := self._usage[limit.key]).holders) >= limit.size:
-                usage.new_waiters.append({"key": waiter_key(limit.key, delivery.priority, delivery.id), "job_id": delivery.id})
+            usage = self._usage[limit.key]
+            if len(usage.holders) >= limit.size:
+                key = waiter_key(limit.key, delivery.priority, delivery.id)
+                usage.new_waiters.append({"key": key, "job_id": delivery.id})
                 self.blocked[limit.key].append(delivery.id)
                 return True
         return False
@@ -137,7 +146,7 @@ class Limits(Gate):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        The waiters behind all that were offered. None where the slot expires early, or where fair keys take turns at it.
+        The waiters behind those already offered. Empty if the slot expires early, or if fair keys take turns at it.
         """
         (limit,) = delivery.limits
         floor = self._usage[limit.key].floor
@@ -152,14 +161,17 @@ class Limits(Gate):
 
     def acquire(self, delivery: Delivery, limit: Limit) -> bool:
         """
-        Take a slot for a running job whose claim could not know the key, as the whole transaction. Returns False if no slot is free, or the
-        lease has ended.
+        Take a slot for a running job whose claim could not know the key. Call it in a transaction of its own.
+
+        Returns False if no slot is free, or the lease has ended.
         """
-        self.lock([wanting := replace(delivery, limits=(limit,))], set(), settled=set(), exist=False)
+        wanting = replace(delivery, limits=(limit,))
+        self.lock([wanting], set(), settled=set(), exist=False)
         holders = self._usage[limit.key].holders
         lease = (delivery.id, delivery.token)
-        # It holds one already if the answer to an earlier try was lost.
-        if lease not in holders.values() and len(holders) < limit.size and has_live_lease(self._connection, self._tables, *lease):
+        # The job holds a slot already if the answer to an earlier try was lost.
+        may_take_slot = lease not in holders.values() and len(holders) < limit.size
+        if may_take_slot and has_live_lease(self._connection, self._tables, *lease):
             self.admit(wanting)
         self.flush(set())
         return lease in holders.values()
@@ -168,12 +180,16 @@ class Limits(Gate):
         """
         The first waiters of each limit, one for each free slot.
 
-        A repair wakes many, because the first may be in a queue that nobody works on. Those that find no slot are parked again.
+        A repair wakes many, because the first may be in a queue that nobody works on. Those that find no slot are
+        parked again.
         """
         at_least = MAX_IDS_PER_STATEMENT // len(self._usage) if is_repair and self._usage else 0
         found: dict[int, str] = {}
         for key, usage in self._usage.items():
-            if usage.floor is not None and (free := usage.size - len(usage.holders)) > 0:
+            if usage.floor is None:
+                continue
+            free = usage.size - len(usage.holders)
+            if free > 0:
                 ids = self._first_waiters(key, max(free, at_least), usage.floor)
                 usage.floor = rank_of(self._offered[ids[0]]) if ids else None
                 found |= dict.fromkeys(self._in_turn(key, ids), key)
@@ -226,7 +242,8 @@ class Limits(Gate):
         if changed:
             self._database.insert_missing(self._connection, table, changed, update=("owner", "count", "job_id"))
         if slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
-            self._database.insert_all(self._connection, table, [{name: getattr(slot, name) for name in SLOT_COLUMNS} for slot in slots])
+            rows = [{name: getattr(slot, name) for name in SLOT_COLUMNS} for slot in slots]
+            self._database.insert_all(self._connection, table, rows)
         if waiters := [row for usage in self._usage.values() for row in usage.new_waiters]:
             self._database.insert_missing(self._connection, table, waiters)
         self._journal.flush()
@@ -243,9 +260,14 @@ class Limits(Gate):
             journal.put(slot.key, slot.job_id, slot.owner, slot.expires_at)
         ranks = [rank_of(row["key"]) for row in usage.new_waiters] + ([] if usage.floor is None else [usage.floor])
         floor = str(min(ranks)) if ranks else None
-        if usage.stored.job_id != FORWARDED or floor != journal[key + LOCK].owner or journal[key + LOCK].age > IDLE_SECONDS / 3:
+        entry = journal[key + LOCK] if usage.stored.job_id == FORWARDED else None
+        if entry is None or floor != entry.owner or entry.age > IDLE_SECONDS / 3:
             journal.put(key + LOCK, None, floor)
-        return [Entry(slot.key, FORWARDED, OWNER) for number, slot in usage.new_slots.items() if number not in usage.forwarded]
+        return [
+            Entry(slot.key, FORWARDED, OWNER)
+            for number, slot in usage.new_slots.items()
+            if number not in usage.forwarded
+        ]
 
     def _restore(self, key: str, usage: _Usage) -> list[Entry]:
         """
@@ -298,22 +320,29 @@ class Limits(Gate):
         stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
         found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)
         for key in stalled[:MAX_IDS_PER_STATEMENT]:
-            found[key] = next((row.job_id for row in read_waiters(connection, tables, key, 1, floor=int(floors.get(key) or 0))), 0)
+            waiters = read_waiters(connection, tables, key, 1, floor=int(floors.get(key) or 0))
+            found[key] = waiters[0].job_id if waiters else 0
         return found
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         limit = Reservation.of(row).holder
         if not (is_parked and is_limit(limit)):
             return None
-        size = self._connection.scalar(sa.select(self._tables.keys.c["count"]).where(self._tables.keys.c.key == limit + LOCK)) or 0
+        keys = self._tables.keys.c
+        size = self._connection.scalar(sa.select(keys["count"]).where(keys.key == limit + LOCK)) or 0
         holders = sorted(slot.job_id for slot in self._read_holders({limit: size}) if slot.lease_runs)
         key = limit.partition("/")[2]
         for_key = f" for the key {key}" if shows_keys and key and not key.startswith("sha256:") else ""
         details = [f"{size} at once{for_key}"] if size else []
         if holders:
             more = f" and {len(holders) - MAX_NAMED_HOLDERS} more" if len(holders) > MAX_NAMED_HOLDERS else ""
-            details.append(f"held by job{'s' * (len(holders) > 1)} {', '.join(map(str, holders[:MAX_NAMED_HOLDERS]))}{more}")
-        what = "its concurrency limit is reached" if limit.startswith("limit:") else "a job that it must not overlap with is running"
+            noun = "jobs" if len(holders) > 1 else "job"
+            ids = ", ".join(map(str, holders[:MAX_NAMED_HOLDERS]))
+            details.append(f"held by {noun} {ids}{more}")
+        if limit.startswith("limit:"):
+            what = "its concurrency limit is reached"
+        else:
+            what = "a job that it must not overlap with is running"
         return Blocker(f"{what}: {', '.join(details)}" if details else what, next(iter(holders), None))
 
     def _read_holders(self, sizes: dict[str, int]) -> list[Any]:

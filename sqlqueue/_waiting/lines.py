@@ -23,13 +23,15 @@ def in_line(tables: Tables) -> sa.ColumnElement[bool]:
     Whether a job counts for the order of its key. A delayed one does not, until it is due.
     """
     jobs = tables.jobs.c
-    # What is parked or leased was due before. Without that a clock that steps back could let nobody follow.
+    # A parked or leased job was due before. If it did not count, a clock that steps back could leave the line empty.
     return sa.or_(jobs.due_at <= now(), is_parked(tables.jobs), has_lease(tables.jobs))
 
 
 def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: sa.ColumnElement[int]) -> Query:
     """
-    The jobs of a key from this id on, in order. With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
+    The jobs of a key from this id on, in order.
+
+    With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
     """
     jobs = tables.jobs.c
     position = jobs.ordered_by, jobs.id
@@ -38,7 +40,8 @@ def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: 
 
 def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[sa.Row[Any]]:
     """
-    The first jobs of a key, from its floor on: `id`, `name`, `queue`, `priority`, `size` of the payload, `headers` and `batch_id`.
+    The first jobs of a key, from its floor on: `id`, `name`, `queue`, `priority`, `size` of the payload, `headers` and
+    `batch_id`.
     """
     return connection.execute(_line(tables, floor > 0), {"key": key, "floor": floor, "count": count}).all()
 
@@ -49,19 +52,26 @@ def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_i
     """
     lines: dict[str, list[sa.Row[Any]]] = {}
     for group in in_groups(sorted(keys)):
-        for row in connection.execute(_lines(tables, database_of(connection.dialect)), {"ids": group, "last": last_id}).all():
+        query = _lines(tables, database_of(connection.dialect))
+        for row in connection.execute(query, {"ids": group, "last": last_id}).all():
             lines.setdefault(row.ordered_by, []).append(row)
     return lines
 
 
-def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], first_id: int, holders: Set[int]) -> list[int]:
+def lock_backlog(
+    connection: sa.Connection, tables: Tables, keys: Set[str], first_id: int, holders: Set[int]
+) -> list[int]:
     """
     Lock some due jobs of these keys from `first_id` on, except for those that have their turn. Returns their ids.
     """
     finding, locking = _backlog(tables, database_of(connection.dialect))
-    ids = set(connection.scalars(finding, {"ids": sorted(keys)[:MAX_IDS_PER_STATEMENT], "first": first_id}).all()) - holders
-    # A push may have given one another key meanwhile.
-    return [row[0] for group in in_groups(sorted(ids)) for row in connection.execute(locking, {"ids": group}).all() if row[1] in keys]
+    values = {"ids": sorted(keys)[:MAX_IDS_PER_STATEMENT], "first": first_id}
+    ids = set(connection.scalars(finding, values).all()) - holders
+    locked: list[int] = []
+    for group in in_groups(sorted(ids)):
+        rows = connection.execute(locking, {"ids": group}).all()
+        locked += [row[0] for row in rows if row[1] in keys]  # a push may have given a job another key meanwhile
+    return locked
 
 
 def _followers(tables: Tables) -> Query:
@@ -77,7 +87,10 @@ def _line(tables: Tables, has_floor: bool) -> Query:
     query = _followers(tables)
     key = sa.bindparam("key", type_=jobs.ordered_by.type)
     floor = sa.bindparam("floor", type_=sa.BigInteger())
-    query = from_floor(query, tables, key, floor) if has_floor else query.where(jobs.ordered_by == key).order_by(jobs.id)
+    if has_floor:
+        query = from_floor(query, tables, key, floor)
+    else:
+        query = query.where(jobs.ordered_by == key).order_by(jobs.id)
     return by_ordered_index(query.limit(sa.bindparam("count", type_=sa.Integer())), tables)
 
 

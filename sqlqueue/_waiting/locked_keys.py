@@ -1,7 +1,8 @@
 """
 Order keys, limits and batches whose rows another transaction holds for long, such as that of a worker that was cut off.
 
-Claims and settlements leave such a key alone, so that only its own jobs wait. The repair hands it on when it is free again.
+Claims and settlements leave such a key alone, so that only its own jobs wait. The repair hands it on when it is free
+again.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ RECHECK_SECONDS = 2.0
 MAX_SEARCH_SECONDS = 0.25  # for telling locked keys from free ones. The next search continues with the rest
 MAX_TRIES = 3
 
-_may_wait = ContextVar("sqlqueue_may_wait", default=True)  # not of the thread: `drain_async` runs the transaction in another one
+# Not a thread-local, because `drain_async` runs the transaction in another thread.
+_may_wait = ContextVar("sqlqueue_may_wait", default=True)
 
 
 class _Blocked(Exception):
@@ -64,7 +66,9 @@ class LockedKeys:
 
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
-        Run a transaction that locks keys inside `locking`. If one of them is locked, run it again, so that it can leave that one out.
+        Run a transaction that locks keys inside `locking`.
+
+        If one of them is locked, run it again, so that it can leave that one out.
         """
         if self.keys:
             self.recheck()
@@ -76,7 +80,10 @@ class LockedKeys:
             except _Blocked as blocked:
                 if _may_wait.get():
                     self._wary_until = self._clock() + SILENCE
-                    log.warning("another transaction has locked an order key, a limit or a batch: its jobs wait, and the others go on")
+                    log.warning(
+                        "another transaction has locked an order key, a limit or a batch: "
+                        "its jobs wait, and other jobs continue"
+                    )
                 with self._searching:
                     self._groups += self._narrow(deque([sorted(blocked.keys - self.keys)]))
                     self.keys = frozenset().union(*self._groups)
@@ -111,13 +118,20 @@ class LockedKeys:
 
     def _narrow(self, groups: deque[list[Key]]) -> deque[list[Key]]:
         """
-        Bisect, and return what may be locked. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
+        Bisect, and return what may be locked.
+
+        A row that another transaction has inserted is invisible, so only a try to lock it can tell.
         """
         until = self._clock() + MAX_SEARCH_SECONDS
-        locked = deque[list[Key]]()
+        locked: deque[list[Key]] = deque()
         while groups and self._clock() <= until:
-            if (group := groups.popleft()) and not self._are_free(group):
-                (locked if len(group) == 1 else groups).extend(filter(None, (group[::2], group[1::2])))
+            group = groups.popleft()
+            if not group or self._are_free(group):
+                continue
+            if len(group) == 1:
+                locked.append(group)
+            else:
+                groups.extend((group[::2], group[1::2]))
         self._recheck_at = self._clock() + RECHECK_SECONDS
         return groups + locked
 
@@ -125,7 +139,8 @@ class LockedKeys:
         def try_to_lock(connection: sa.Connection) -> bool:
             try:
                 for kind in {kind for kind, _ in part}:
-                    with self._at_once(connection, kind, keys := [key for other, key in part if other == kind]):
+                    keys = [key for other, key in part if other == kind]
+                    with self._at_once(connection, kind, keys):
                         if kind != BATCH:
                             database_of(connection.dialect).insert_missing(connection, *self._rows(kind, keys))
             except DBAPIError as error:
@@ -143,7 +158,8 @@ class LockedKeys:
         """
         Lock the rows that exist without waiting, and let inserts in the block wait as briefly as the server allows.
         """
-        database, (table, rows) = database_of(connection.dialect), self._rows(kind, keys)
+        database = database_of(connection.dialect)
+        table, rows = self._rows(kind, keys)
         (column,) = table.primary_key.columns
         query = database.lock_by_key(sa.select(column), table).with_for_update(nowait=True, of=table)
         with database.without_waiting(connection):
@@ -152,4 +168,6 @@ class LockedKeys:
             yield
 
     def _rows(self, kind: str, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:
-        return (self._tables.batches, [{"id": id} for id in sorted(keys)]) if kind == BATCH else GATES[kind].lock_rows(self._tables, keys)
+        if kind == BATCH:
+            return self._tables.batches, [{"id": id} for id in sorted(keys)]
+        return GATES[kind].lock_rows(self._tables, keys)

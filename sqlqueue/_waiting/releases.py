@@ -16,7 +16,9 @@ WITHOUT_JOURNAL = (*WITHOUT_HOLDS, "0.3.")
 
 def has_worker_of(connection: sa.Connection, tables: Tables, releases: tuple[str, ...]) -> bool:
     """
-    One that has fallen silent counts for as long as it is listed: it may be frozen, or about to be restarted.
+    Whether a worker of one of these releases is registered.
+
+    A worker without a recent heartbeat counts too: it may be frozen, or about to be restarted.
     """
     return connection.execute(_finding(tables, releases)).first() is not None
 

@@ -1,9 +1,10 @@
 """
 Notices an old snapshot on PostgreSQL, and decides which keys use the journal meanwhile.
 
-Release 0.3 cannot read the journal, and its producers do not lower floors. So upgraded tables use it only once an operator has said that
-such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that is noticed, the *fence* stops it: holds
-under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
+Release 0.3 cannot read the journal, and its producers do not lower floors. So upgraded tables use it only once an
+operator has said that such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that
+is noticed, the *fence* stops it: holds under the id that forwarded rows name. It parks its jobs until the rows are
+restored or the fence ends.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from .releases import WITHOUT_JOURNAL, has_worker_of
 
 __all__ = ["SnapshotWatch"]
 
-MIN_XID_AGE, MAX_SAMPLES = 200, 3  # a snapshot is old after so many transactions, if it is older than all samples
+MIN_XID_AGE = 200  # a snapshot is old after so many transactions, if it is also older than all samples
+MAX_SAMPLES = 3
 BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the fence
 FENCE_SECONDS = 900.0
 RENEW_EVERY = 60.0
@@ -32,19 +34,21 @@ RENEW_EVERY = 60.0
 
 class SnapshotWatch:
     """
-    What one worker knows. Unless it calls `sample` regularly, it restores each forwarded row that it locks.
+    What one worker knows about old snapshots.
+
+    Unless the worker calls `sample` regularly, it restores each forwarded row that it locks.
     """
 
     def __init__(self) -> None:
         self.horizon = 0
         """No open or later transaction pushes a job with a lower id."""
         self.has_seen_keys = False
-        """Since the last sample."""
+        """This worker has locked a key since the last sample."""
         self._highest = 0
         self._awaited: tuple[int, set[str | None]] | None = None
         """The next horizon, and the transactions that have to end first."""
         self._samples: deque[int] = deque(maxlen=MAX_SAMPLES)
-        """The number of the next transaction at each."""
+        """The next transaction id at the time of each sample."""
         self._fenced_at = -math.inf
         self._uses: Counter[str] = Counter()
 
@@ -76,17 +80,26 @@ class SnapshotWatch:
         is_old = bool(self._samples) and oldest < min(self._samples[0], following - MIN_XID_AGE)
         self._samples.append(following)
         if not is_old or write(lambda connection: _has_earlier_release(connection, tables)):
-            self._fenced_at, self._uses = -math.inf, Counter()
-            self.horizon, self._highest, self._awaited = 0, 0, None  # after a failover, ids may be lower than they were
+            self._fenced_at = -math.inf
+            self._uses = Counter()
+            # After a failover, ids may be lower than they were.
+            self.horizon = 0
+            self._highest = 0
+            self._awaited = None
             return
-        if (began := time.monotonic()) - self._fenced_at > RENEW_EVERY:
+        began = time.monotonic()
+        if began - self._fenced_at > RENEW_EVERY:
             write(lambda connection: _renew_fence(connection, tables))
-            self._fenced_at, self._uses = began, Counter()
+            self._fenced_at = began
+            self._uses = Counter()
         self._raise_horizon(write, tables)
 
     def _raise_horizon(self, write: Run, tables: Tables) -> None:
         """
-        A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to one of today's writers.
+        Raise the horizon to a claimed id, once the transactions that were writing at that time have ended.
+
+        A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to a
+        transaction that is writing now.
         """
         highest = self._highest
         awaited = self._awaited
@@ -106,5 +119,5 @@ def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
 
 
 def _renew_fence(connection: sa.Connection, tables: Tables) -> None:
-    for id in (FORWARDED, -FORWARDED):  # a slot names its holder as it is, a turn negated
+    for id in (FORWARDED, -FORWARDED):  # a slot stores its holder's id as it is, and a turn stores it negated
         start_hold(connection, tables, (id, OWNER), FENCE_SECONDS)

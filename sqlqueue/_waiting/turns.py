@@ -1,13 +1,15 @@
 """
 Whose turn it is among the jobs with one `ordered_by`.
 
-A row of `sqlqueue_turns` names that job, from its first claim through all its retries. The next one is the due job with the lowest id.
-During a series the row names the lead. A follower gets its own turn only when its worker settles it for a retry.
+A row of `sqlqueue_turns` names that job, from its first claim through all its retries. The next one is the due job with
+the lowest id. During a series the row names the lead. A follower gets its own turn only when its worker settles it for
+a retry.
 
-While only a hold keeps the turn, the row has the id negated. So if a cancelled job is retried meanwhile, it does not inherit the turn.
+While only a hold keeps the turn, the row has the id negated. So if a cancelled job is retried meanwhile, it does not
+inherit the turn.
 
-The journal's entry of a forwarded key has the holder, and a *floor*: no job of the key has a lower id, or will get one. The search for the
-next job starts there, past the rows of finished jobs.
+The journal's entry of a forwarded key has the holder, and a *floor*: no job of the key has a lower id, or will get one.
+The search for the next job starts there, past the rows of finished jobs.
 """
 
 from __future__ import annotations
@@ -56,15 +58,15 @@ class _Turn:
     holder: int
     has_waiting: bool
     entry: Entry | None
-    """If the row was found forwarded."""
+    """The journal's entry, if the row was found forwarded."""
     forwards: bool
-    """It is to be forwarded."""
+    """The key belongs in the journal."""
     floor: int
     needs_wakeup: bool = False
     has_hold: bool = False
     """A hold keeps the turn."""
     is_taken: bool = False
-    """This transaction has claimed the holder, or made it that."""
+    """This transaction has claimed the holder, or has given it the turn of its series."""
     has_blocked: bool = False
     """This transaction parks a job of the key."""
 
@@ -102,7 +104,8 @@ class Turns(Gate):
         return (delivery.ordered_by,)
 
     def remove(self, ending: Ending) -> Iterable[str]:
-        return (ending.ordered_by,) if isinstance(ending.ordered_by, str) else ()  # on SQLite a damaged row can hold anything
+        # On SQLite a damaged row can hold anything.
+        return (ending.ordered_by,) if isinstance(ending.ordered_by, str) else ()
 
     def restore(self, row: sa.Row[Any]) -> Iterable[str]:
         if row.ordered_by is None or not self._database.walks_dead_rows:  # only forwarded keys have a floor
@@ -112,39 +115,49 @@ class Turns(Gate):
 
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         """
-        A key without a row gets one meanwhile. Otherwise a concurrent claim could give the turn to a job that is being deleted here.
+        Lock the rows of the keys, and work out whose turn it is.
+
+        A key without a row gets one meanwhile. Otherwise a concurrent claim could give the turn to a job that is being
+        deleted here.
         """
         own = {job.id: job.ordered_by for job in claimed if job.ordered_by is not None}
         self._present |= own
         wanted = set(own.values())
         ended = {id for id, _ in settled}
         _, new = self.lock_rows(self._tables, (wanted | left) - self._turns.keys())
-        rows = lock_or_insert(self._connection, self._tables.turns, _locking(self._tables, self._database, exist), new, exist=exist)
+        locking = _locking(self._tables, self._database, exist)
+        rows = lock_or_insert(self._connection, self._tables.turns, locking, new, exist=exist)
         self._journal.read(row.key for row in rows if row.job_id == FORWARDED)
         self._turns |= {row.key: self._turn_of(row) for row in rows}
         for id, key in self._present.items():
             self._turns[key].floor = min(self._turns[key].floor, id)
         if self._present:
             self._watch.note_claimed(max(self._present))
-        # The usual settlement has read the successor along with the lock. If that one is gone by now, its wakeup fails and is repeated.
-        passed = {row.key for row in rows if exist and row.job_id in ended and (row.first is not None or not row.has_waiting)}
+        # The usual settlement has read the successor along with the lock. If that one is gone by now, its wakeup fails
+        # and is repeated.
+        passed: set[str] = set()
+        if exist:
+            passed = {row.key for row in rows if row.job_id in ended and (row.first is not None or not row.has_waiting)}
         for key in self._heirs.keys() & left:
-            if abs((turn := self._turns[key]).holder) == self._heirs[key].lead:
+            turn = self._turns[key]
+            if abs(turn.holder) == self._heirs[key].lead:
                 turn.holder = self._heirs[key].id
                 turn.is_taken = True
         for key in passed:
-            if not (turn := self._turns[key]).is_taken:
+            turn = self._turns[key]
+            if not turn.is_taken:
                 turn.update(turn.stored, is_wanted=False)
         vacant = {key for key in wanted if self._turns[key].holder == NOBODY}
         # The others are read in a statement of their own, which sees what was committed while we waited for the lock.
         for keys in in_groups(sorted(({row.key for row in rows} | left | vacant) - passed)):
             states = list(self._read(keys))
-            # Read after the jobs, whose absence they explain.
+            # The holds must be read after the jobs, because a hold explains why a job's row is missing.
             holders = {abs(self._turns[state.key].holder) for state in states} - ended - {NOBODY}
             holds = {id for id, _ in current_holds(self._connection, self._tables)} if holders else set()
             for state in states:
                 turn = self._turns[state.key]
-                if (holder := abs(turn.holder)) in holders and holder in holds:
+                holder = abs(turn.holder)
+                if holder in holders and holder in holds:
                     turn.has_hold = True
                     if state.holder_is_parked is None:  # it has left the line
                         turn.holder = -holder
@@ -194,17 +207,23 @@ class Turns(Gate):
     @cached_property
     def _claimed_lines(self) -> dict[str, Sequence[sa.Row[Any]]]:
         """
-        Of keys without parked jobs, only jobs that are claimed anyway follow. One statement shows that no others lie between them.
+        The lines of the keys that have no parked jobs.
+
+        There, only jobs that are claimed anyway may follow. One statement shows that no others lie between them.
         """
-        claimed = {key: count for key, count in Counter(self._present.values()).items() if not self._turns[key].stored.has_waiting}
-        lines = read_lines(self._connection, self._tables, {key for key, count in claimed.items() if count > 1}, max(self._present))
+        counts = Counter(self._present.values())
+        claimed = {key: count for key, count in counts.items() if not self._turns[key].stored.has_waiting}
+        with_followers = {key for key, count in claimed.items() if count > 1}
+        lines = read_lines(self._connection, self._tables, with_followers, max(self._present))
         return {key: list(takewhile(lambda row: row.id in self._present, lines.get(key, ()))) for key in claimed}
 
     def block_backlog(self) -> int:
-        if not (floors := {key: turn.floor for key, turn in self._turns.items() if turn.has_blocked}):
+        floors = {key: turn.floor for key, turn in self._turns.items() if turn.has_blocked}
+        if not floors:
             return 0
         first = max(min(self.blocked[None]), *floors.values())  # only its claim finds a job below a floor
-        ids = lock_backlog(self._connection, self._tables, floors.keys(), first, {turn.holder for turn in self._turns.values()})
+        holders = {turn.holder for turn in self._turns.values()}
+        ids = lock_backlog(self._connection, self._tables, floors.keys(), first, holders)
         self.blocked[None] += ids
         return len(ids)
 
@@ -213,16 +232,19 @@ class Turns(Gate):
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.turns
-        for keys in in_groups([key for key, turn in self._turns.items() if turn.holder == NOBODY and not turn.forwards]):
+        unused = [key for key, turn in self._turns.items() if turn.holder == NOBODY and not turn.forwards]
+        for keys in in_groups(unused):
             self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
         changed = []
         for key, turn in self._turns.items():
-            holder, has_waiting = (FORWARDED, True) if turn.forwards else (turn.holder, turn.has_waiting)
+            holder = FORWARDED if turn.forwards else turn.holder
+            has_waiting = turn.forwards or turn.has_waiting
             if holder != NOBODY and (holder, has_waiting) != (turn.stored.job_id, turn.stored.has_waiting):
                 changed.append({"key": key, "job_id": holder, "has_waiting": has_waiting})
-            if turn.forwards and (turn.entry is None or (turn.holder, str(turn.floor)) != (turn.entry.job_id, turn.entry.owner)):
-                self._journal.put(key, turn.holder, str(turn.floor))
-            elif turn.entry is not None and not turn.forwards:
+            if turn.forwards:
+                if turn.entry is None or (turn.holder, str(turn.floor)) != (turn.entry.job_id, turn.entry.owner):
+                    self._journal.put(key, turn.holder, str(turn.floor))
+            elif turn.entry is not None:
                 self._journal.drop(key)
         if changed:
             self._database.insert_missing(self._connection, table, changed, update=("job_id", "has_waiting"))
@@ -238,7 +260,8 @@ class Turns(Gate):
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The keys whose turn is with a job that is gone, delayed or still parked, and forwarded ones that are due to be restored.
+        The keys whose turn is with a job that is gone, delayed or still parked, and forwarded ones that are due to be
+        restored.
         """
         turns = self._tables.turns.c
         is_stalled = sa.func.coalesce(_holder_is_parked(self._tables, self._tables.turns), 1) == 1
@@ -254,10 +277,12 @@ class Turns(Gate):
     def _stalls_in_journal(self) -> dict[str, int]:
         turns = self._tables.turns.c
         journal = self._journal
-        journal.read(keys := self._connection.scalars(sa.select(turns.key).where(turns.job_id == FORWARDED)).all())
+        keys = self._connection.scalars(sa.select(turns.key).where(turns.job_id == FORWARDED)).all()
+        journal.read(keys)
         found = dict.fromkeys([key for key in keys if journal[key].is_idle][:MAX_IDS_PER_STATEMENT], FORWARDED)
         for group in in_groups([(journal[key], 0) for key in keys if journal[key].job_id]):
-            found |= {row.key: row.job_id for row in self._connection.execute(_stalled_forwarded(self._tables), {"rows": _listed(group)})}
+            rows = self._connection.execute(_stalled_forwarded(self._tables), {"rows": _listed(group)})
+            found |= {row.key: row.job_id for row in rows}
         return found
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
@@ -272,7 +297,8 @@ class Turns(Gate):
         lowest = sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == key)
         if not first:  # no worker has given out the turn yet
             first = self._connection.scalar(lowest)
-        elif self._connection.scalar(sa.select(jobs.id).where(jobs.id == abs(first))) is None:  # the lead of a series is done
+        elif self._connection.scalar(sa.select(jobs.id).where(jobs.id == abs(first))) is None:
+            # The lead of a series is done.
             first = self._connection.scalar(lowest.where(has_lease(self._tables.jobs))) or first
         if first and abs(first) != row["id"]:
             return Blocker(f"it is behind job {abs(first)}, which has the same ordered_by key", abs(first))
@@ -282,7 +308,9 @@ class Turns(Gate):
 
 def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> None:
     """
-    A push has replaced a job of another order key, whose id may lie below the floor of this one. A push locks no turn, so it leaves a note.
+    A push has replaced a job of another order key, whose id may lie below the floor of this one.
+
+    A push locks no turn, so it leaves a note.
     """
     database = database_of(connection.dialect)
     name = name_of(MOVED, key, id)
@@ -300,12 +328,14 @@ def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[
     jobs = tables.jobs.c
     turns = source.c
     parked = sa.case((is_parked(tables.jobs) & waits_for(tables.jobs).is_(None), 1), else_=0)
-    return sa.select(parked).where(jobs.id == turns.job_id, jobs.ordered_by == turns.key, in_line(tables)).scalar_subquery()
+    holder = sa.select(parked).where(jobs.id == turns.job_id, jobs.ordered_by == turns.key, in_line(tables))
+    return holder.scalar_subquery()
 
 
 def _state(tables: Tables, is_needed: sa.ColumnElement[bool] | None = None) -> tuple[sa.Label[int], ...]:
     jobs = tables.jobs.c
-    first = sa.select(jobs.id).where(jobs.ordered_by == tables.turns.c.key, in_line(tables)).order_by(jobs.id).limit(ONE)
+    line = sa.select(jobs.id).where(jobs.ordered_by == tables.turns.c.key, in_line(tables))
+    first = line.order_by(jobs.id).limit(ONE)
     found = by_ordered_index(first, tables).scalar_subquery()
     chosen = found if is_needed is None else sa.case((is_needed, found))
     return chosen.label("first"), _holder_is_parked(tables, tables.turns).label("holder_is_parked")
@@ -341,14 +371,16 @@ def _reading_forwarded(tables: Tables) -> Query:
     given = _forwarded()
     horizon = sa.bindparam("horizon", type_=sa.BigInteger())
     still_there = sa.select(jobs.id).where(jobs.id == keys.job_id).scalar_subquery()
-    moved = sa.select(sa.func.min(still_there)).select_from(tables.keys).where(has_prefix(tables, given.c.moved)).scalar_subquery()
+    moved = sa.select(sa.func.min(still_there)).select_from(tables.keys).where(has_prefix(tables, given.c.moved))
+    lowered_floor = sa.func.least(given.c.floor, moved.scalar_subquery()).label("floor")
     # The OFFSET keeps PostgreSQL from repeating the subquery wherever the floor is used.
-    listed = sa.select(given.c.key, given.c.job_id, sa.func.least(given.c.floor, moved).label("floor")).offset(ZERO).subquery("turn")
+    listed = sa.select(given.c.key, given.c.job_id, lowered_floor).offset(ZERO).subquery("turn")
     lowest = from_floor(sa.select(tables.jobs.c.id), tables, listed.c.key, listed.c.floor).limit(ONE)
     # A delayed job counts for the floor. LEAST ignores NULL.
     floor = sa.case((listed.c.floor < horizon, sa.func.least(lowest.scalar_subquery(), horizon)), else_=listed.c.floor)
     first = lowest.where(in_line(tables)).scalar_subquery()
-    return sa.select(listed.c.key, first.label("first"), _holder_is_parked(tables, listed).label("holder_is_parked"), floor.label("floor"))
+    holder_is_parked = _holder_is_parked(tables, listed).label("holder_is_parked")
+    return sa.select(listed.c.key, first.label("first"), holder_is_parked, floor.label("floor"))
 
 
 @built_once

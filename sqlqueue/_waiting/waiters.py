@@ -1,7 +1,8 @@
 """
 The jobs that are parked for a limit, and which of them are next: by priority, then by id.
 
-Fair keys take turns at a limit that they share. Nothing is stored for that: a slot goes to the key after the one that has left it.
+Fair keys take turns at a limit that they share. Nothing is stored for that: a slot goes to the key after the one that
+has left it.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ def waiter_prefix(limit: str) -> str:
 
 def waiter_key(limit: str, priority: object, id: int) -> str:
     """
-    These sort by priority, then by id.
+    The key of a waiter's row. These keys sort by priority, then by id.
     """
     rank = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
     return f"{limit}/wait/{rank * 10**17 + id:020d}"
@@ -38,25 +39,38 @@ def rank_of(waiter: str) -> int:
 
 
 def read_waiters(
-    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, after: str | None = None, with_names: bool = False
+    connection: sa.Connection,
+    tables: Tables,
+    limit: str,
+    count: int,
+    *,
+    floor: int,
+    after: str | None = None,
+    with_names: bool = False,
 ) -> Sequence[sa.Row[Any]]:
     """
-    The first waiters of a limit from this rank on. `waits_for` is the limit that the job is really parked for: it may have been replaced or
-    deleted.
+    The first waiters of a limit from this rank on.
+
+    `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
     """
     prefix = waiter_prefix(limit)
-    values = {"prefix": prefix, "after": after or f"{prefix}{max(floor - 1, 0):020d}", "last": prefix + "9" * 20, "count": count}
+    after = after or f"{prefix}{max(floor - 1, 0):020d}"
+    values = {"prefix": prefix, "after": after, "last": prefix + "9" * 20, "count": count}
     return connection.execute(_waiters(tables, with_names), values).all()
 
 
-def rival_queries(connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int) -> tuple[list[str], dict[str, Any]]:
+def rival_queries(
+    connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int
+) -> tuple[list[str], dict[str, Any]]:
     """
     Queries for a waiter with a higher priority, and at a shared limit for a job with a fair key in this lane.
     """
-    prefix, (low, high) = waiter_prefix(limit.key), key_range(queue, priority)
+    prefix = waiter_prefix(limit.key)
+    low, high = key_range(queue, priority)
     hint = database_of(connection.dialect).index_hint
     queries = [
-        f"SELECT 1 FROM {table_name(connection, tables.keys)} AS waiter{hint('PRIMARY')} WHERE waiter.key > :prefix AND waiter.key < :own"
+        f"SELECT 1 FROM {table_name(connection, tables.keys)} AS waiter{hint('PRIMARY')}"
+        " WHERE waiter.key > :prefix AND waiter.key < :own"
         " AND substr(waiter.key, 1, length(:prefix)) = :prefix ORDER BY waiter.key LIMIT 1"
     ]
     if limit.is_shared and has_fair_keys(connection, tables):
@@ -67,25 +81,32 @@ def rival_queries(connection: sa.Connection, tables: Tables, limit: Limit, queue
     return queries, {"prefix": prefix, "own": waiter_key(limit.key, priority, 0), "low": low, "high": high}
 
 
-def waiters_in_turn(connection: sa.Connection, tables: Tables, limit: str, ended: Delivery, oldest: Sequence[int]) -> list[int]:
+def waiters_in_turn(
+    connection: sa.Connection, tables: Tables, limit: str, ended: Delivery, oldest: Sequence[int]
+) -> list[int]:
     """
     As many waiters as there are in `oldest`, from the lane of the job that has ended.
 
     Args:
-        oldest: the first waiters, all of that priority. One without a key or of another queue gets a turn in each round.
+        oldest: the first waiters, all of that priority. One without a key or of another queue gets a turn in each
+            round.
     """
-    jobs, (low, high) = tables.jobs.c, key_range(ended.queue, ended.priority)
+    jobs = tables.jobs.c
+    low, high = key_range(ended.queue, ended.priority)
     chosen: list[int] = []
 
     def first_after(key: str) -> sa.Row[int, str] | None:
-        return connection.execute(_first_after(tables), {"after": key, "high": high, "limit": limit, "chosen": chosen}).first()
+        values = {"after": key, "high": high, "limit": limit, "chosen": chosen}
+        return connection.execute(_first_after(tables), values).first()
 
     key = ended.fair_key or low
     while len(chosen) < len(oldest):
-        if (row := first_after(key)) is None:
+        row = first_after(key)
+        if row is None:
             head = next(id for id in oldest if id not in chosen)
             is_in_round = str(connection.scalar(sa.select(jobs.fair_key).where(jobs.id == head))).startswith(low)
-            if not is_in_round or (row := first_after(low)) is None:
+            row = first_after(low) if is_in_round else None
+            if row is None:
                 chosen.append(head)
                 key = low
                 continue
@@ -105,11 +126,14 @@ def _waiters(tables: Tables, with_names: bool) -> Query:
     priority = sa.select(jobs.priority).where(jobs.id == keys.job_id).scalar_subquery()
     in_range = (keys.key > sa.bindparam("after"), keys.key <= sa.bindparam("last"))
     # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
-    is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
-    query = sa.select(keys.key, keys.job_id, awaited.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
+    has_prefix = sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix
+    has_length = sa.func.length(keys.key) == sa.func.length(prefix) + 20
+    query = sa.select(keys.key, keys.job_id, awaited.label("waits_for"), priority.label("priority"))
+    query = query.where(*in_range, has_prefix, has_length)
     if with_names:
         described = (
-            sa.select(column).where(jobs.id == keys.job_id).scalar_subquery().label(column.name) for column in (jobs.name, jobs.queue)
+            sa.select(column).where(jobs.id == keys.job_id).scalar_subquery().label(column.name)
+            for column in (jobs.name, jobs.queue)
         )
         query = query.add_columns(keys.job_id.label("id"), *described)
     return query.order_by(keys.key).limit(sa.bindparam("count", type_=sa.Integer()))

@@ -31,14 +31,27 @@ LAST_BATCH_ID = "last_batch_id"
 """The control with the highest id of a deleted batch, where the database would use that id again."""
 
 
-def insert_batch(connection: sa.Connection, tables: Tables, batch: Batch, membership: Membership, *, is_cancelled: bool) -> int:
+def insert_batch(
+    connection: sa.Connection, tables: Tables, batch: Batch, membership: Membership, *, is_cancelled: bool
+) -> int:
     """
     Write a batch without its members. Returns its id.
     """
     count = len(batch.members)
-    values: dict[str, Any] = {name: callback and pack(callback) for name in CALLBACKS for callback in [getattr(batch, name)]}
-    values |= {"name": batch.name, "stop_on_failure": batch.stop_on_failure, "chain": membership.chain, "batch_id": membership.batch}
-    values |= {"total": count, "pending": count, "failed": 0, "skipped": 0, "created_at": now()}
+    values: dict[str, Any] = {
+        "name": batch.name,
+        "stop_on_failure": batch.stop_on_failure,
+        "chain": membership.chain,
+        "batch_id": membership.batch,
+        "total": count,
+        "pending": count,
+        "failed": 0,
+        "skipped": 0,
+        "created_at": now(),
+    }
+    for name in CALLBACKS:
+        callback = getattr(batch, name)
+        values[name] = callback and pack(callback)
     if is_cancelled:
         values["cancelled_at"] = now()
     if database_of(connection.dialect).reuses_ids:
@@ -61,10 +74,11 @@ def set_total(connection: sa.Connection, tables: Tables, id: int, total: int) ->
 
 def mark_cancelled(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> set[int]:
     """
-    Returns the batches that were neither finished nor cancelled.
+    Cancel those of the batches that are neither finished nor cancelled, and return their ids.
     """
     batches = tables.batches.c
-    return _update(connection, tables, ids, batches.finished_at.is_(None), batches.cancelled_at.is_(None), cancelled_at=now())
+    is_open = (batches.finished_at.is_(None), batches.cancelled_at.is_(None))
+    return _update(connection, tables, ids, *is_open, cancelled_at=now())
 
 
 def mark_stopped(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
@@ -85,7 +99,9 @@ def erase_success(connection: sa.Connection, tables: Tables, ids: Iterable[int])
     _update(connection, tables, ids, on_success=None, chain=None)
 
 
-def _update(connection: sa.Connection, tables: Tables, ids: Iterable[int], *where: sa.ColumnElement[bool], **values: Any) -> set[int]:
+def _update(
+    connection: sa.Connection, tables: Tables, ids: Iterable[int], *where: sa.ColumnElement[bool], **values: Any
+) -> set[int]:
     """
     Change batches from the inside out. Returns those that matched.
     """
@@ -99,7 +115,8 @@ def delete_finished(connection: sa.Connection, tables: Tables, ids: Sequence[int
     """
     database = database_of(connection.dialect)
     batches = tables.batches.c
-    query = database.lock_by_key(sa.select(batches.id).where(batches.finished_at.is_not(None), batches.pending == 0), tables.batches)
+    query = sa.select(batches.id).where(batches.finished_at.is_not(None), batches.pending == 0)
+    query = database.lock_by_key(query, tables.batches)
     if finished := connection.scalars(query, {"ids": ids}).all():
         connection.execute(database.delete_by_key(tables.batches), {"ids": finished})
         if database.reuses_ids:
@@ -113,9 +130,8 @@ def delete_old_batches(connection: sa.Connection, tables: Tables) -> None:
     Delete some of the batches that finished a month ago.
     """
     batches = tables.batches.c
-    oldest = (
-        sa.select(batches.id, batches.finished_at).where(batches.pending == 0).order_by(batches.id).limit(MAX_IDS_PER_STATEMENT).subquery()
-    )
+    finished = sa.select(batches.id, batches.finished_at).where(batches.pending == 0)
+    oldest = finished.order_by(batches.id).limit(MAX_IDS_PER_STATEMENT).subquery()
     is_old = oldest.c.finished_at < after(sa.literal(-RETENTION_MICROSECONDS, sa.BigInteger()))
     if old := connection.scalars(sa.select(oldest.c.id).where(is_old)).all():
         delete_finished(connection, tables, old)

@@ -22,9 +22,11 @@ ALWAYS_FITS = 1024 * 1024
 OVERHEAD_PER_JOB = 100  # a callback's jobs get a header when they are pushed
 
 
-def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int], ctid: str | None = None) -> dict[int, Workflow]:
+def read_chains(
+    connection: sa.Connection, tables: Tables, ids: Iterable[int], ctid: str | None = None
+) -> dict[int, Workflow]:
     """
-    The links that follow each of these jobs. Without jobs whose links cannot be read.
+    The links that follow each of these jobs. Jobs whose links cannot be read are left out.
     """
     found: dict[int, Workflow] = {}
     query = _chains(tables, database_of(connection.dialect), bool(ctid))
@@ -36,7 +38,9 @@ def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int], c
 
 def check_stored_size(connection: sa.Connection, workflows: Iterable[Workflow]) -> None:
     """
-    Later links and callbacks are stored in one row. MySQL and MariaDB close the connection if a statement is too large.
+    Check that later links and callbacks fit into the one row that stores them.
+
+    MySQL and MariaDB close the connection if a statement is too large.
 
     Raises:
         ArgumentError: they do not fit.
@@ -44,7 +48,8 @@ def check_stored_size(connection: sa.Connection, workflows: Iterable[Workflow]) 
     largest = 0
     stack = list(workflows)
     while stack:
-        if isinstance(item := stack.pop(), BoundJob):
+        item = stack.pop()
+        if isinstance(item, BoundJob):
             continue
         part, chain = split(item)
         size = _escaped_length(chain or "")
@@ -60,7 +65,7 @@ def check_stored_size(connection: sa.Connection, workflows: Iterable[Workflow]) 
         if largest > limit:
             raise ArgumentError(
                 f"the later links and callbacks take {largest:,} bytes, and the limit is {limit:,} ({reason}): "
-                "let a job push them when their time has come, for example with queue.batches.add"
+                "push them from a job when they are needed, for example with queue.batches.add"
             )
 
 
@@ -71,4 +76,5 @@ def _escaped_length(text: str) -> int:
 @built_once
 def _chains(tables: Tables, database: Database, by_ctid: bool) -> Query:
     jobs = tables.jobs.c
-    return sa.select(jobs.id, jobs.chain).where(sa.text(BY_CTID) if by_ctid else database.among(jobs.id), jobs.chain.is_not(None))
+    is_wanted = sa.text(BY_CTID) if by_ctid else database.among(jobs.id)
+    return sa.select(jobs.id, jobs.chain).where(is_wanted, jobs.chain.is_not(None))

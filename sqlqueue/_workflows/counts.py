@@ -1,8 +1,9 @@
 """
 The counts of a batch.
 
-Many workers end its members at the same time. So whoever changes a batch appends a row to `sqlqueue_batch_changes`, in the transaction of
-the change. `fold` adds the rows up while it locks the batch. It alone decides which callbacks are due, so each is pushed once.
+Many workers end its members at the same time. So whoever changes a batch appends a row to `sqlqueue_batch_changes`, in
+the transaction of the change. `fold` adds the rows up while it locks the batch. It alone decides which callbacks are
+due, so each is pushed once.
 """
 
 from __future__ import annotations
@@ -74,10 +75,11 @@ def count_endings(connection: sa.Connection, tables: Tables, ended: Mapping[tupl
 
 def unfolded_batches(connection: sa.Connection, tables: Tables) -> dict[int, int]:
     """
-    The batches with changes, each with the id of its oldest.
+    The batches that have changes, each with the id of its oldest change.
     """
     changes = tables.batch_changes.c
-    return {row[0]: row[1] for row in connection.execute(sa.select(changes.batch_id, sa.func.min(changes.id)).group_by(changes.batch_id))}
+    query = sa.select(changes.batch_id, sa.func.min(changes.id)).group_by(changes.batch_id)
+    return {row[0]: row[1] for row in connection.execute(query)}
 
 
 def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
@@ -106,14 +108,22 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
         values["stopped_at"] = now()
     connection.execute(sa.update(batches).where(batches.c.id == id).values(values))
 
-    following = [(with_headers(unpack(text), CALLBACK_OF.entry(id)), None) for name in due if (text := getattr(batch, name))]
+    following: list[tuple[Workflow, int | None]] = []
+    for name in due:
+        if text := getattr(batch, name):
+            following.append((with_headers(unpack(text), CALLBACK_OF.entry(id)), None))
     continues = succeeds and batch.chain is not None  # then the next link is still the same member of the parent
     if continues:
         following.append((unpack(batch.chain), batch.batch_id))
     if batch.batch_id is None or batch.succeeded_at is not None:
         return Folded(following, finished_name=batch.name if is_finished else "")
     before = _counted_as(batch)
-    after = PENDING if continues or not is_finished else DONE if succeeds else FAILED if counts.failed else SKIPPED
+    if continues or not is_finished:
+        after = PENDING
+    elif succeeds:
+        after = DONE
+    else:
+        after = FAILED if counts.failed else SKIPPED
     append_changes(connection, tables, {batch.batch_id: after.plus(before, -1)})
     return Folded(following, batch.batch_id if continues or after != before else None)
 
@@ -124,17 +134,20 @@ def _counted_as(batch: sa.Row[Any]) -> Change:
     """
     if batch.finished_at is None:
         return PENDING
-    return FAILED if batch.failed or batch.pending else SKIPPED  # pending: release 0.2 retried members without reopening the batch
+    # A finished batch has pending members if release 0.2 retried them, which did not reopen the batch.
+    return FAILED if batch.failed or batch.pending else SKIPPED
 
 
 def missing_members(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> Counter[int]:
     """
-    How many members of each batch count as pending and do not exist, because they were deleted by hand. Reads the whole jobs table.
+    How many members of each batch count as pending and do not exist, because they were deleted by hand.
+
+    Reads the whole jobs table.
     """
     jobs = tables.jobs.c
     batches = tables.batches.c
     changes = tables.batch_changes.c
-    missing = Counter[int]()
+    missing: Counter[int] = Counter()
     for group in in_groups(sorted(ids)):
         is_open_child = batches.batch_id.in_(group), batches.finished_at.is_(None)
         one_snapshot = sa.union_all(

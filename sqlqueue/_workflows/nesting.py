@@ -39,11 +39,13 @@ class Stop(IntEnum):
 
     def skips(self, job: HeldJob) -> bool:
         """
-        A job with steps counts as running until it ends.
+        Whether a member is skipped. A job with steps is not: it counts as running until it ends.
         """
         delivery = job.delivery
+        if delivery.has_steps:
+            return False
         has_cursor = CHECKPOINT.name in delivery.headers
-        return not delivery.has_steps and self._skips(delivery.attempt > 1, delivery.last_error, has_cursor, job.findings)
+        return self._skips(delivery.attempt > 1, delivery.last_error, has_cursor, job.findings)
 
     def skips_row(self, attempts: object, last_error: str | None, headers: str | None) -> bool:
         """
@@ -52,11 +54,15 @@ class Stop(IntEnum):
         found: Mapping[str, Any] = {}
         with suppress(ArgumentError):  # a damaged row
             found = from_json(headers) if headers else {}
-        return not STEPS.read(found) and self._skips(bool(attempts), last_error, CHECKPOINT.name in found, FINDINGS.read(found))
+        if STEPS.read(found):
+            return False
+        return self._skips(bool(attempts), last_error, CHECKPOINT.name in found, FINDINGS.read(found))
 
     def _skips(self, has_used_attempt: bool, last_error: str | None, has_cursor: bool, findings: Findings) -> bool:
         """
-        After a failure the members that have started go on. A dead worker or an earlier release has left no findings.
+        A cancellation skips all members, and a failure only those that have not started.
+
+        A dead worker or an earlier release leaves no findings, so other signs of a start count too.
         """
         has_started = findings.has_started or has_used_attempt or has_cursor or last_error is not None
         return self is Stop.CANCELLED or (self is Stop.AFTER_FAILURE and not has_started)
@@ -64,14 +70,15 @@ class Stop(IntEnum):
 
 def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> dict[int, sa.Row[Any]]:
     """
-    These batches and all around them, from the outside in.
+    These batches and their ancestors, outermost first.
     """
     found: dict[int, sa.Row[Any]] = {}
-    asked = set[int]()
+    asked: set[int] = set()
     level = set(ids)
     while level:
         query = _reading(tables, database_of(connection.dialect), recursive=bool(found))  # most batches have no parent
-        found |= {row.id: row for group in in_groups(sorted(level)) for row in connection.execute(query, {"ids": group})}
+        for group in in_groups(sorted(level)):
+            found |= {row.id: row for row in connection.execute(query, {"ids": group})}
         asked |= level
         level = {row.batch_id for row in found.values() if row.batch_id is not None} - found.keys() - asked
     return dict(sorted(found.items()))
@@ -79,13 +86,16 @@ def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]
 
 def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[int]:
     """
-    A batch and all inside it that have not succeeded.
+    A batch and those of its descendants that have not succeeded.
     """
     batches = tables.batches.c
-    query = sa.select(batches.id).where(database_of(connection.dialect).among(batches.batch_id), batches.succeeded_at.is_(None))
+    database = database_of(connection.dialect)
+    query = sa.select(batches.id).where(database.among(batches.batch_id), batches.succeeded_at.is_(None))
     found = {id}
     level = {id}
-    while level := {inner for group in in_groups(sorted(level)) for inner in connection.scalars(query, {"ids": group})} - found:
+    while level:
+        children = {child for group in in_groups(sorted(level)) for child in connection.scalars(query, {"ids": group})}
+        level = children - found
         found |= level
     return found
 
@@ -102,26 +112,35 @@ def stopped_batches(connection: sa.Connection, tables: Tables, ids: Collection[i
 
 def check_may_add(connection: sa.Connection, tables: Tables, id: int, members: Iterable[Workflow]) -> None:
     """
+    Check that these members may be added to a batch.
+
     Raises:
-        OptionError: the batch has succeeded, or these members would nest batches too deeply: each claim reads all batches around a job.
+        OptionError: the batch has succeeded, or these members would nest batches too deeply: each claim reads all
+            batches around a job.
     """
     if connection.scalar(sa.select(tables.batches.c.succeeded_at.is_not(None)).where(tables.batches.c.id == id)):
         raise OptionError(f"batch {id} has succeeded: this job has lost its lease, and another worker has done it")
     added = max(map(depth_of, members), default=0)
     if added and added + len(with_ancestors(connection, tables, [id])) > MAX_ADDED_DEPTH:
-        raise OptionError(f"batches.add can nest batches at most {MAX_ADDED_DEPTH:,} deep: add jobs or chains instead of another batch")
+        raise OptionError(
+            f"batches.add can nest batches at most {MAX_ADDED_DEPTH:,} deep: "
+            "add jobs or chains instead of another batch"
+        )
 
 
 @built_once
 def _reading(tables: Tables, database: Database, *, recursive: bool) -> Query:
     batches = tables.batches.c
     stop = sa.case(
-        (batches.cancelled_at.is_not(None), Stop.CANCELLED.value), (batches.stopped_at.is_not(None), Stop.AFTER_FAILURE.value), else_=0
+        (batches.cancelled_at.is_not(None), Stop.CANCELLED.value),
+        (batches.stopped_at.is_not(None), Stop.AFTER_FAILURE.value),
+        else_=0,
     )
     columns = (batches.id, batches.batch_id, stop.label("stop"), batches.stop_on_failure)
     query = sa.select(*columns).where(database.among(batches.id))
     if not recursive:
         return query
     walk = query.add_columns(sa.literal_column("1", sa.Integer()).label("level")).cte("walk", recursive=True)
-    walk = walk.union(sa.select(*columns, walk.c.level + 1).where(batches.id == walk.c.batch_id, walk.c.level < LEVELS_PER_STATEMENT))
+    parents = sa.select(*columns, walk.c.level + 1).where(batches.id == walk.c.batch_id)
+    walk = walk.union(parents.where(walk.c.level < LEVELS_PER_STATEMENT))
     return sa.select(walk.c.id, walk.c.batch_id, walk.c.stop, walk.c.stop_on_failure)

@@ -96,7 +96,7 @@ def test_only_the_first_of_many_locked_keys_is_waited_for(queue, runs, cut_claim
             push(queue, "ordered", ordered_by=key)
             push(queue, "plain")
             worker.run_until(lambda number=number: len(runs) == number and ("turn", key) in worker.services.consumer.locked.keys)  # noqa: B023
-    assert (set(runs), caplog.text.count("its jobs wait, and the others go on")) == ({"plain"}, 1)
+    assert (set(runs), caplog.text.count("its jobs wait, and other jobs continue")) == ({"plain"}, 1)
 
 
 def test_running_jobs_are_renewed_and_settled_beside_it(queue, runs, cut_claim):

@@ -53,7 +53,7 @@ def test_a_job_that_must_not_be_repeated_has_failed_when_its_worker_dies(queue: 
     assert set(jobs_in(observer, queue)) == {again}
     failed = failed_in(observer, queue)[once]
     assert (failed["reason"], failed["worker"], failed["attempts"]) == ("worker_lost", "dead:1", 1)
-    message = "worker dead:1 died or lost its lease during attempt 1, and this job is not to be repeated then"
+    message = "worker dead:1 died or lost its lease during attempt 1, and this job is configured not to run again after that"
     assert failed["error_message"] == f"{message}; the last error was: OSError: before"
 
 

@@ -1,8 +1,9 @@
 """
 Lets the keys of a lane take turns.
 
-A lane is claimed in the plain order until its rows show that it has keys, and again while only one key has due jobs. What is remembered
-here only decides the order: the plain order fills whatever the keys leave, so no job waits for it while a slot is free.
+A lane is claimed in the plain order until its rows show that it has keys, and again while only one key has due jobs.
+What is remembered here only decides the order: the plain order fills whatever the keys leave, so no job waits for it
+while a slot is free.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from ..requests import KeyLoad
 from ..screening import Screening
 from .known_lanes import LATE_COMMIT
 from .shares import Contender, QueueShares, share_out
-from .steps import Step, Steps
+from .steps import SearchStep, SearchSteps
 
 __all__ = ["FairLane", "Fairness"]
 
@@ -60,9 +61,9 @@ class FairLane:
     def __post_init__(self) -> None:
         self._keyless = fair_prefix(self._queue, self._priority)
         self._keys: dict[str, Position] = {}
-        """The first is next."""
+        """In the order of their turns."""
         self._last_found = ""
-        """Where the search goes on, if there are more keys than one finds."""
+        """Where the next search continues, if there are more keys than one search returns."""
         self._searched: Lane | None = None
         self._searched_at = -math.inf
 
@@ -72,16 +73,18 @@ class FairLane:
 
     def key_of(self, row: ClaimedRow) -> str:
         """
-        The key of another lane counts as none. It is left when SQL or an older release moves a job.
+        The row's fair key. A key of another lane, which remains when SQL or an older release moves a job, is ignored.
         """
         return row.fair_key if row.fair_key and row.fair_key.startswith(self._keyless) else self._keyless
 
-    def search(self, connection: sa.Connection, lane: Lane, *, is_eager: bool, leased: Sequence[ClaimedRow] = ()) -> None:
+    def search(
+        self, connection: sa.Connection, lane: Lane, *, is_eager: bool, leased: Sequence[ClaimedRow] = ()
+    ) -> None:
         """
         Find the keys that have due jobs, if it is time to. New ones come last, the longest waiting first.
 
         Args:
-            is_eager: also after each search for lanes, if that is cheap.
+            is_eager: also search after each search for lanes, if that is cheap.
             leased: rows that the caller may put back. Their keys come first.
         """
         began = self._clock()
@@ -96,7 +99,8 @@ class FairLane:
         keys = database.find_fair_keys(connection, self._tables, self._last_found or low, high, MAX_KEYS_PER_SEARCH)
         self._last_found = keys[-1][0] if len(keys) == MAX_KEYS_PER_SEARCH else ""
         found = [((in_utc(first), 0), key) for key, first in keys]
-        # Jobs without a key have no index of their own. The whole backlog is read seldom, and otherwise what has become due since.
+        # Jobs without a key have no index of their own. The whole backlog is read seldom, and otherwise what has become
+        # due since.
         is_full = before is None or self._may_run(full_scan, FULL_SCAN, began, is_eager)
         if before is not None and not is_full and self._keyless not in self._keys:
             found += self._find_keyless(connection, max(before.searched, EARLIEST + LATE_COMMIT) - LATE_COMMIT)
@@ -130,14 +134,18 @@ class FairLane:
         lane = {"queue": self._queue, "priority": self._priority, "low": low, "high": high}
         return lane | {"after": position[0], "after_id": position[1], "count": count, "skip": skip}
 
-    def take(self, connection: sa.Connection, lane: Lane, wanted: ClaimFilter, load: KeyLoad, screening: Screening) -> Steps[list[int]]:
+    def take(
+        self, connection: sa.Connection, lane: Lane, wanted: ClaimFilter, load: KeyLoad, screening: Screening
+    ) -> SearchSteps[list[int]]:
         """
-        Lock the first jobs of the keys in turn, yield filters for them, and add them to `load`. It stops when only one key is left.
+        Lock the first jobs of the keys in turn, yield filters for them, and add them to `load`.
+
+        It stops when only one key is left.
 
         Returns the ids of the leased rows, in the order of their turns.
         """
-        # A key whose job the filter refuses stays next, or its turns might all fall to claims that prefetch. But abandoned jobs may be
-        # refused for long, and their keys would be in the way of all others.
+        # A key whose job the filter refuses stays next, or its turns might all fall to claims that prefetch. But
+        # abandoned jobs may be refused for long, and their keys would be in the way of all others.
         keeps_positions = not screening.takes_no_abandoned
         ids: list[int] = []
         exhausted: set[str] = set()
@@ -149,7 +157,8 @@ class FairLane:
             turns = share_out(wanted.limit - len(ids), _contenders(keys, load))
             shares = Counter(turns)
             locked = self._lock(connection, shares, screening.skip)
-            step = Step(lane, replace(wanted, limit=len(locked), after=None, ids=list(locked), only_due=True))
+            by_id = replace(wanted, limit=len(locked), after=None, ids=list(locked), only_due=True)
+            step = SearchStep(lane, by_id)
             if locked:
                 yield step
             lines: dict[str, deque[ClaimedRow]] = {key: deque() for key in shares}
@@ -157,7 +166,8 @@ class FairLane:
                 lines[locked[row.id]].append(row)
             load.held.update({key: len(line) for key, line in lines.items()})
             exhausted.update(key for key, line in lines.items() if len(line) < shares[key])
-            if (keyless := lines.get(self._keyless)) and self._keyless not in exhausted:
+            keyless = lines.get(self._keyless)
+            if keyless and self._keyless not in exhausted:
                 self._keys[self._keyless] = in_utc(keyless[-1].due), keyless[-1].id
             found = Counter(locked.values())
             self._rotate([key for key in turns if not keeps_positions or len(lines[key]) == found[key]], shares - found)
@@ -169,20 +179,26 @@ class FairLane:
         Lock the first jobs of these keys. Returns their keys by id.
         """
         database = database_of(connection.dialect)
-        locked = dict[int, str]()
-        if shares := [(key, self._keys.get(key, START)[0], count) for key, count in wanted.items() if key != self._keyless]:
-            locked.update(database.lock_fair_shares(connection, self._tables, (self._queue, self._priority), shares, skip))
+        locked: dict[int, str] = {}
+        shares = [(key, self._keys.get(key, START)[0], count) for key, count in wanted.items() if key != self._keyless]
+        if shares:
+            lane = (self._queue, self._priority)
+            locked.update(database.lock_fair_shares(connection, self._tables, lane, shares, skip))
         if count := wanted[self._keyless]:
             values = self._keyless_values(self._keys.get(self._keyless, START), count, skip)
-            locked.update(dict.fromkeys(connection.scalars(_keyless(self._tables, database.locks_rows), values), self._keyless))
+            ids = connection.scalars(_keyless(self._tables, database.locks_rows), values)
+            locked.update(dict.fromkeys(ids, self._keyless))
         return locked
 
     def _rotate(self, turns: Sequence[str], empty: Container[str]) -> None:
         """
-        Move the keys that had a turn to the end, and forget those without more jobs. If the search has more to find, make room for those.
+        Move the keys that had a turn to the end, and forget those without more jobs.
+
+        If the search has more to find, make room for those.
         """
         for key in reversed(dict.fromkeys(reversed(turns))):
-            if (position := self._keys.pop(key, None)) is not None and key not in empty and len(self._keys) < MAX_KEYS:
+            position = self._keys.pop(key, None)
+            if position is not None and key not in empty and len(self._keys) < MAX_KEYS:
                 self._keys[key] = position
 
 
@@ -206,12 +222,16 @@ class Fairness:
         name = lane.queue, lane.priority
         if name not in self._lanes and len(self._lanes) >= MAX_LANES:  # most may be long gone
             self._lanes.clear()
-        return self._lanes.get(name) or self._lanes.setdefault(name, FairLane(self._tables, self._clock, self._budget, *name))
+        if found := self._lanes.get(name):
+            return found
+        return self._lanes.setdefault(name, FairLane(self._tables, self._clock, self._budget, *name))
 
 
 def _contenders(keys: Sequence[str], load: KeyLoad) -> list[Contender]:
     """
-    Each key gets as many slots, and as many seconds of prefetched work. In equal numbers, slow jobs would soon fill all slots.
+    Weight the keys so that all get the same number of slots, and the same seconds of prefetched work.
+
+    If all got the same number of jobs, slow jobs would soon fill every slot.
     """
     even_share = math.ceil(load.slots / len(keys))
     return [Contender(key, load.held[key], 1 / load.seconds.get(key, UNKNOWN_SECONDS), even_share) for key in keys]
@@ -229,5 +249,6 @@ def _keyless(tables: Tables, locks: bool) -> Query:
         ~sa.func.coalesce(jobs.fair_key, "").between(sa.bindparam("low"), sa.bindparam("high")),
         jobs.id.not_in(sa.bindparam("skip", expanding=True)),
     )
-    query = by_ready_index(query.order_by(jobs.available_at, jobs.id).limit(sa.bindparam("count", type_=sa.Integer())), tables)
+    query = query.order_by(jobs.available_at, jobs.id).limit(sa.bindparam("count", type_=sa.Integer()))
+    query = by_ready_index(query, tables)
     return query.with_for_update(skip_locked=True) if locks else query

@@ -1,8 +1,8 @@
 """
 What one consumer remembers between claims, and when it searches for lanes again.
 
-Dead rows stay in the index for as long as any transaction may see them, and a complete search passes over all of them. So a worker makes
-few of those, and probes the recent part of the known lanes in between.
+Dead rows stay in the index for as long as any transaction may see them, and a complete search passes over all of them.
+So a worker makes few of those, and probes the recent part of the known lanes in between.
 """
 
 from __future__ import annotations
@@ -48,13 +48,17 @@ class Plan(NamedTuple):
 
 class Finder:
     """
-    Knows the lanes of each selection of queues, whose turn it is, and which queues are closed. Others only report events to it.
+    Knows the lanes of each selection of queues, whose turn it is, and which queues are closed.
+
+    Others only report events to it.
 
     Args:
-        held_queues: returns those that a relay holds during an outage of its broker.
+        held_queues: returns the queues that a relay holds during an outage of its broker.
     """
 
-    def __init__(self, database: QueueDatabase, held_queues: Callable[[], Set[str]], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, database: QueueDatabase, held_queues: Callable[[], Set[str]], clock: Callable[[], float]
+    ) -> None:
         self.held_queues = held_queues
         self.paused: frozenset[str] = frozenset()
         self.lookahead = 0
@@ -71,11 +75,13 @@ class Finder:
 
     def plan(self, request: ClaimRequest) -> Plan | None:
         """
-        Returns None if there is no reason to open a transaction.
+        Decide where a claim looks. Returns None if there is no reason to open a transaction.
         """
         lookahead = self.lookahead
         self.lookahead = 0
-        known, lanes = self._known.get(queues := tuple(request.queues)), list[Lane]()
+        queues = tuple(request.queues)
+        known = self._known.get(queues)
+        lanes: list[Lane] = []
         pause = 0.0 if known is None else self._budget.pause(("lanes", queues))
         may_search = not (pause and request.best_effort)
         if known is not None and not may_search:
@@ -100,33 +106,40 @@ class Finder:
             if plan.known is not None:
                 yield plan.known, plan.lanes
             if plan.may_search:
-                may_probe = plan.request.best_effort and database_of(connection.dialect).locks_rows  # SQLite keeps no dead rows
+                # SQLite keeps no dead rows.
+                may_probe = plan.request.best_effort and database_of(connection.dialect).locks_rows
                 found = self._search_lanes(connection, tuple(plan.request.queues), may_probe=may_probe)
                 yield found, self.open(found.due())
 
-        return Search(connection, self._clock, self._budget, self._fairness, plan.request, screening, selections(), plan.lookahead)
+        return Search(
+            connection, self._clock, self._budget, self._fairness, plan.request, screening, selections(), plan.lookahead
+        )
 
     def note_claim(self, plan: Plan, search: Search, screening: Screening, admitted: Admitted) -> None:
         """
         Learn from a claim that has been committed.
         """
-        self.lookahead, known = _next_lookahead(admitted), self._known.get(tuple(plan.request.queues))
+        self.lookahead = _next_lookahead(admitted)
+        known = self._known.get(tuple(plan.request.queues))
         if screening.has_locked_keys and known is not None:
             known.come_back(LOCKED_KEY_PAUSE)
         if plan.request.weights:
             self._fairness.queues.count(job.queue for job in admitted.deliveries if job.chunk in (None, job.id))
-        for passed, key, mark in () if admitted.surplus else search.passed:
-            passed.low_water_marks[key] = mark
+        if not admitted.surplus:
+            for passed, key, mark in search.passed:
+                passed.low_water_marks[key] = mark
         for job in admitted.surplus:
             if (fair := self._fairness.contended(Lane(job.delivery.queue, job.delivery.priority))) is not None:
                 fair.rewind(job.row)
         if admitted.surplus and known is not plan.known:
-            self.invalidate()  # the search in its transaction took the surplus for leased
+            self.invalidate()  # the search in the claim's transaction saw the surplus rows as leased
 
     def announced(self, lane: Lane, request: ClaimRequest) -> tuple[Lane, ClaimFilter]:
         """
-        The filter for a lane that a notification has named. It admits only jobs that need no further statement, and that have another
-        attempt if the answer to the claim is lost.
+        The filter for a lane that a notification has named.
+
+        It admits only jobs that need no further statement, and that have another attempt if the answer to the claim is
+        lost.
         """
         known = self._known.get(tuple(request.queues))
         found = known and known.find(lane.queue, lane.priority)
@@ -154,13 +167,14 @@ class Finder:
         """
         Seconds until the next job may be claimed, as far as the last search knows.
         """
-        return None if (known := self._known.get(tuple(queues))) is None else known.soonest()
+        known = self._known.get(tuple(queues))
+        return None if known is None else known.soonest()
 
     # --- events
 
     def pause(self, queues: frozenset[str]) -> bool:
         """
-        Close these queues in place of the earlier ones. Returns whether any was resumed.
+        Replace the set of paused queues. Returns whether any queue was resumed.
         """
         before = self.paused
         self.paused = queues
@@ -177,11 +191,15 @@ class Finder:
         """
         These jobs are back at their old positions. Under an old snapshot the next search may be seconds away.
         """
-        for job in jobs if database_of(self._database.engine.dialect).walks_dead_rows else ():
+        if not database_of(self._database.engine.dialect).walks_dead_rows:
+            return
+        for job in jobs:
             for known in list(self._known.values()):
                 known.rewind(job.queue, job.priority, job.due_at)
 
-    def _search_lanes(self, connection: sa.Connection, queues: tuple[str, ...], *, may_probe: bool = False) -> KnownLanes:
+    def _search_lanes(
+        self, connection: sa.Connection, queues: tuple[str, ...], *, may_probe: bool = False
+    ) -> KnownLanes:
         """
         Find and remember the lanes of these queues. A probe may miss rows that have been due for long.
         """
@@ -191,7 +209,8 @@ class Finder:
         probed = None
         if may_probe and before and self._prefers_probe(queues, before):
             starts = before.probe_starts(began)
-            probed = probe_lanes(connection, tables, queues, starts) if starts and max(len(starts), len(queues)) <= MAX_PROBED else None
+            if starts and max(len(starts), len(queues)) <= MAX_PROBED:
+                probed = probe_lanes(connection, tables, queues, starts)
         lanes = find_lanes(connection, tables, queues) if probed is None else probed
         ended = self._clock()
         self._fastest = min(self._fastest, ended - began)
@@ -212,10 +231,11 @@ class Finder:
 
 def _next_lookahead(admitted: Admitted) -> int:
     """
-    Doubles while claims find mostly blocked jobs, so that a long run of them is parked in bulk.
+    The next claim's lookahead. It doubles while claims find mostly blocked jobs, so that those are parked in bulk.
     """
     if admitted.surplus or len(admitted.parked) <= len(admitted.deliveries):
         return 0
     if admitted.parked_unread > len(admitted.parked):
         return 1  # parking them unread is cheaper
-    return min(2 * sum(len(job.row.payload) <= MAX_PREFETCH_BYTES for job in admitted.parked), MAX_ROWS_PER_STATEMENT)
+    small_jobs = sum(len(job.row.payload) <= MAX_PREFETCH_BYTES for job in admitted.parked)
+    return min(2 * small_jobs, MAX_ROWS_PER_STATEMENT)

@@ -16,8 +16,9 @@ from ..lanes import Lane
 __all__ = ["LATE_COMMIT", "MAX_PROBED", "KnownLanes"]
 
 MAX_PROBED = 20  # lanes and named queues
-MAX_GUESSED_LANES = 5  # in which nothing was due, and which a claim tries while it may not search
-PROBE_TICK, LOOK_BACK = 0.25, 2.0  # seconds. See `probe_starts`
+MAX_GUESSED_LANES = 5  # lanes without due jobs that a claim still tries while it may not search
+PROBE_TICK = 0.25  # seconds. See `probe_starts`
+LOOK_BACK = 2.0  # seconds. See `probe_starts`
 LATE_COMMIT = timedelta(seconds=1)  # a job may become visible so much later than it was due
 
 
@@ -34,20 +35,24 @@ class KnownLanes:
     """Some lanes that earlier searches found."""
     low_water_marks: dict[tuple[Lane, bool], tuple[Any, int]] = field(default_factory=dict)
     """
-    By lane and whether the claim prefetches: the due time and id up to which everything has been taken. It is a hint: a job that was pushed
-    before it may be committed after it. The next search finds that.
+    By lane and whether the claim prefetches: the due time and id up to which everything has been taken.
+
+    It is a hint: a job that was pushed before it may be committed after it. The next search finds that.
     """
     is_outdated: bool = False
     """Jobs were returned to positions before the low-water marks."""
     _back_at: float | None = None
 
     @classmethod
-    def after(cls, before: KnownLanes | None, clock: Callable[[], float], began: float, lanes: list[Lane], is_complete: bool) -> KnownLanes:
+    def after(
+        cls, before: KnownLanes | None, clock: Callable[[], float], began: float, lanes: list[Lane], is_complete: bool
+    ) -> KnownLanes:
         found = cls(clock, began, lanes, is_complete, lanes[0].searched if lanes else None)
         if before:
             names = {(lane.queue, lane.priority) for lane in lanes}
             emptied = (lane for lane in (*before.lanes, *before.emptied) if (lane.queue, lane.priority) not in names)
-            found.emptied = [replace(lane, due_in=math.inf) for lane in emptied][: max(MAX_PROBED - len(lanes), MAX_GUESSED_LANES)]
+            room = max(MAX_PROBED - len(lanes), MAX_GUESSED_LANES)
+            found.emptied = [replace(lane, due_in=math.inf) for lane in emptied][:room]
             if found.database_time is None and before.database_time is not None:
                 found.database_time = before.database_time + timedelta(seconds=began - before.searched_at)
         return found
@@ -68,24 +73,31 @@ class KnownLanes:
         The lanes in which rows are due, and a few others which may have got some since.
         """
         age = self.age
-        likely = [lane for position, lane in enumerate(self.lanes) if lane.due_in <= age or position < MAX_GUESSED_LANES]
+        likely = [lane for index, lane in enumerate(self.lanes) if lane.due_in <= age or index < MAX_GUESSED_LANES]
         return likely + self.emptied[:MAX_GUESSED_LANES]
 
     def find(self, queue: str, priority: int) -> Lane | None:
-        return next((lane for lane in (*self.lanes, *self.emptied) if (lane.queue, lane.priority) == (queue, priority)), None)
+        for lane in (*self.lanes, *self.emptied):
+            if (lane.queue, lane.priority) == (queue, priority):
+                return lane
+        return None
 
     def probe_starts(self, now: float) -> dict[Lane, datetime]:
         """
-        From which due time on each lane has to be read again.
+        The due time from which a probe has to read each lane.
 
-        A job is committed some time after it was due. So each tick looks back 4 s, every second one 8 s, every fourth one 16 s, and so on:
-        a late job waits for a small part of its delay, and the cost grows with the logarithm of the snapshot's age.
+        A job is committed some time after it was due. So each tick looks back 4 s, every second one 8 s, every fourth
+        one 16 s, and so on: a late job waits for a small part of its delay, and the cost grows with the logarithm of
+        the snapshot's age.
         """
         if self.database_time is None:
             return {}
-        level = min((int(now / PROBE_TICK) ^ int(self.searched_at / PROBE_TICK)).bit_length(), 20)
+        tick = int(now / PROBE_TICK)
+        last_tick = int(self.searched_at / PROBE_TICK)
+        level = min((tick ^ last_tick).bit_length(), 20)
         since = self.database_time - (timedelta(seconds=LOOK_BACK * 2**level) if level else LATE_COMMIT)
-        starts = {lane: min(since, in_utc(lane.first)) if lane.due_in <= 0 else since for lane in (*self.lanes, *self.emptied)}
+        lanes = (*self.lanes, *self.emptied)
+        starts = {lane: min(since, in_utc(lane.first)) if lane.due_in <= 0 else since for lane in lanes}
         for (lane, _), (due, _) in list(self.low_water_marks.items()):
             starts[lane] = min(starts.get(lane, since), in_utc(due))
         return starts

@@ -1,5 +1,6 @@
 """
-Reads only the recent part of known lanes, where a complete search would pass over all dead rows that an old snapshot keeps.
+Reads only the recent part of known lanes, where a complete search would pass over all dead rows that an old snapshot
+keeps.
 """
 
 from __future__ import annotations
@@ -20,7 +21,9 @@ from ..lanes import Lane
 __all__ = ["probe_lanes"]
 
 
-def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str], starts: Mapping[Lane, datetime]) -> list[Lane] | None:
+def probe_lanes(
+    connection: sa.Connection, tables: Tables, queues: Sequence[str], starts: Mapping[Lane, datetime]
+) -> list[Lane] | None:
     """
     `find_lanes` for these lanes, each from a due time on. Returns None if the queues have another lane.
 
@@ -53,12 +56,13 @@ def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, in
     known = sorted({queue for queue, _ in lanes})
     gaps = [] if queues else [(*gap, jobs.queue.not_in(known)) for gap in _gaps(jobs.queue, known)]
     for name in queues or known:
-        gaps += [(jobs.queue == name, *gap) for gap in _gaps(jobs.priority, [priority for queue, priority in lanes if queue == name])]
-    firsts = (
-        first(jobs.available_at, jobs.queue == queue, jobs.priority == priority, jobs.available_at.between(start, horizon))
-        for number, (queue, priority) in enumerate(lanes)
-        for start in [sa.bindparam(f"start_{number}", type_=Instant())]
-    )
+        priorities = [priority for queue, priority in lanes if queue == name]
+        gaps += [(jobs.queue == name, *gap) for gap in _gaps(jobs.priority, priorities)]
+    firsts = []
+    for number, (queue, priority) in enumerate(lanes):
+        start = sa.bindparam(f"start_{number}", type_=Instant())
+        is_recent = jobs.available_at.between(start, horizon)
+        firsts.append(first(jobs.available_at, jobs.queue == queue, jobs.priority == priority, is_recent))
     has_others = sa.or_(*(first(jobs.id, *gap).is_not(None) for gap in gaps))
     # As an `Instant`, PostgreSQL would run each subquery three times, to see whether a datetime can hold the result.
     return sa.select(now(), horizon, has_others, *(sa.type_coerce(first, sa.DateTime()) for first in firsts))
@@ -66,7 +70,11 @@ def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, in
 
 def _gaps(column: sa.Column[Any], values: Sequence[Any]) -> Iterator[list[sa.ColumnElement[bool]]]:
     """
-    The ranges before, between and after these values. They cover all others, also where the server sorts in another order.
+    The ranges before, between and after these values.
+
+    They cover all others, also where the server sorts in another order.
     """
     for low, high in itertools.pairwise([None, *values, None]):
-        yield ([] if low is None else [column > low]) + ([] if high is None else [column < high])
+        above = [] if low is None else [column > low]
+        below = [] if high is None else [column < high]
+        yield above + below

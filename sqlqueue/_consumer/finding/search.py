@@ -24,7 +24,7 @@ from ..screening import Candidate, Screening
 from .fairness import Fairness
 from .known_lanes import KnownLanes
 from .shares import share_out
-from .steps import Step, Steps
+from .steps import SearchStep, SearchSteps
 
 __all__ = ["Search"]
 
@@ -61,17 +61,21 @@ class Search:
         self._took_turns = False
         self._queue_turns: list[str] = []
 
-    def steps(self) -> Steps[None]:
+    def steps(self) -> SearchSteps[None]:
         for known, lanes in self._selections:
-            yield from self._by_weight(known, lanes) if self._request.weights else self._by_precedence(known, lanes, self._wanted)
+            if self._request.weights:
+                yield from self._by_weight(known, lanes)
+            else:
+                yield from self._by_precedence(known, lanes, self._wanted)
             if len(self._candidates) >= self._wanted:
                 return
 
-    def accepts(self, step: Step, rows: Sequence[ClaimedRow], began: float) -> bool:
+    def accepts(self, step: SearchStep, rows: Sequence[ClaimedRow], began: float) -> bool:
         """
         Report the rows that a step has leased. Returns False if they have to be put back.
         """
-        step.rows, step.took = rows, self._clock() - began
+        step.rows = rows
+        step.took = self._clock() - began
         # With fewer rows than were wanted, no job has to wait for another key.
         if step.may_meet_keys and len(rows) == step.wanted.limit and rows[0].fair_key is not None:
             fair = self._fairness.of(step.lane)
@@ -83,14 +87,15 @@ class Search:
         """
         The candidates in the order in which they should start.
         """
-        candidates = sorted(self._candidates, key=attrgetter("precedence") if self._took_turns else None)  # the sort is stable
+        key = attrgetter("precedence") if self._took_turns else None
+        candidates = sorted(self._candidates, key=key)  # the sort is stable, so the keys keep their turns
         if not self._request.weights:
             return candidates
         lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
         in_turn = [lines[queue].popleft() for queue in self._queue_turns if lines.get(queue)]
         return [*in_turn, *itertools.chain(*lines.values())]  # the rest fills chunks
 
-    def _by_precedence(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> Steps[None]:
+    def _by_precedence(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> SearchSteps[None]:
         """
         Take from one lane after the other, until the claim has `total` jobs.
         """
@@ -100,35 +105,47 @@ class Search:
                 removed = self._screening.removed
                 if statements >= MAX_STATEMENTS_PER_LANE and (self._request.best_effort or self._candidates or removed):
                     break  # in any other case the caller would conclude that nothing is due
-                # With one free slot and one row a statement, twenty expired jobs would let the next lane overtake this one.
+                # With one free slot and one row a statement, twenty expired jobs would let the next lane overtake this
+                # one.
                 ahead = min((removed - before) // 2, MAX_CLEARED_AHEAD)
-                if len(self._candidates) >= total or not (yield from self._from_lane(known, lane, total, ahead)):
+                if len(self._candidates) >= total:
+                    break
+                may_have_more = yield from self._from_lane(known, lane, total, ahead)
+                if not may_have_more:
                     break
 
-    def _by_weight(self, known: KnownLanes, lanes: Sequence[Lane]) -> Steps[None]:
+    def _by_weight(self, known: KnownLanes, lanes: Sequence[Lane]) -> SearchSteps[None]:
         """
-        Share the claim out among the queues, and again whatever one of them leaves.
+        Divide the claim among the queues by weight. If a queue has too few jobs, the others get the rest of its share.
         """
         candidates = self._candidates
         limit = self._request.limit
         queues = {lane.queue for lane in lanes}
         contenders = self._fairness.queues.contenders(self._request.weights)
-        while queues and (start := len(candidates)) < self._wanted:
+        while queues:
+            start = len(candidates)
+            if start >= self._wanted:
+                break
             taken = Counter(job.delivery.queue for job in candidates)
             left = [queue._replace(load=queue.load + taken[queue.name]) for queue in contenders if queue.name in queues]
             turns = share_out((limit if start < limit else self._wanted) - start, left)
             for queue, count in Counter(turns).items():
                 before = len(candidates)
-                yield from self._by_precedence(known, [lane for lane in lanes if lane.queue == queue], min(before + count, self._wanted))
-                if (got := len(candidates) - before) < count:
+                queue_lanes = [lane for lane in lanes if lane.queue == queue]
+                yield from self._by_precedence(known, queue_lanes, min(before + count, self._wanted))
+                got = len(candidates) - before
+                if got < count:
                     queues.remove(queue)
-                    # Or jobs that a later selection prefetches would take these turns, and start before those for the free slots.
+                    # Otherwise jobs that a later selection prefetches would take these turns, and start before those
+                    # for the free slots.
                     turns = _without_turns(turns, queue, keep=got)
             self._queue_turns += turns
 
-    def _from_lane(self, known: KnownLanes, lane: Lane, total: int, ahead: int) -> Steps[bool]:
+    def _from_lane(self, known: KnownLanes, lane: Lane, total: int, ahead: int) -> SearchSteps[bool]:
         """
-        First jobs that start at once, then those that wait in memory or look ahead. Returns whether the lane may have more.
+        Take from one lane: first jobs that start at once, then those that are prefetched or part of the lookahead.
+
+        Returns whether the lane may have more.
 
         Args:
             ahead: how many more rows to lease, in place of those that are expected to fail or to be skipped.
@@ -141,28 +158,31 @@ class Search:
         # Where few jobs may wait in memory, a prefetch reads the whole lane.
         if prefetch and self._budget.pause(("prefetch", lane.queue, lane.priority), free=CHEAP_CLAIM):
             return False
-        count = min((total if is_extra else min(total, request.limit)) - taken + ahead, MAX_ROWS_PER_STATEMENT)
+        target = total if is_extra else min(total, request.limit)
+        count = min(target - taken + ahead, MAX_ROWS_PER_STATEMENT)
         self.has_surplus |= ahead > 0
         mark = known.mark(lane, prefetch)
-        wanted = ClaimFilter(
-            lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=MAX_PREFETCH_BYTES if looks_ahead else None
-        )
+        max_bytes = MAX_PREFETCH_BYTES if looks_ahead else None
+        wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=max_bytes)
         plain = yield from self._fairly(lane, wanted)
         is_full = len(plain.rows) == plain.wanted.limit
         if prefetch:
             self._budget.spend(("prefetch", lane.queue, lane.priority), 0.0 if is_full else plain.took)
         if is_full and plain.rows:
             mark = plain.rows[-1].due, plain.rows[-1].id
-            if not (looks_ahead or self._screening.takes_no_abandoned):  # otherwise the filter may have passed over rows
+            may_have_skipped_rows = looks_ahead or self._screening.takes_no_abandoned
+            if not may_have_skipped_rows:
                 self.passed.append((known, (lane, prefetch), mark))
         if is_full and request.chunk_sizes:
-            for filling in fill_filters(request, self._candidates, taken, replace(wanted, after=mark), has_lookahead=self.lookahead > 0):
+            rest = replace(wanted, after=mark)
+            for filling in fill_filters(request, self._candidates, taken, rest, has_lookahead=self.lookahead > 0):
                 yield from self._fairly(lane, filling)
         return is_full
 
-    def _fairly(self, lane: Lane, wanted: ClaimFilter) -> Steps[Step]:
+    def _fairly(self, lane: Lane, wanted: ClaimFilter) -> SearchSteps[SearchStep]:
         """
-        Let the lane's keys take turns if it has several, and fill up in the plain order. Returns the step for the plain order.
+        Let the lane's keys take turns if it has several, and fill up in the plain order. Returns the step for the plain
+        order.
         """
         is_eager = not self._request.best_effort
         if (fair := self._fairness.contended(lane)) is not None:
@@ -171,7 +191,8 @@ class Search:
             # Under an old snapshot the check for keys passes over all finished jobs that had one.
             check = "key check", lane.queue, lane.priority
             checks = is_eager or not self._budget.pause(check, free=CHEAP_CLAIM)
-            yield (step := Step(lane, wanted if checks else replace(wanted, asks_for_keys=False), may_meet_keys=True))
+            step = SearchStep(lane, wanted if checks else replace(wanted, asks_for_keys=False), may_meet_keys=True)
+            yield step
             if checks and step.rows:  # without a row the server skips it
                 self._budget.spend(check, step.took)
             if not step.is_refused:
@@ -181,8 +202,9 @@ class Search:
         self._took_turns = True
         in_turn = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
         position = {id: number for number, id in enumerate(in_turn)}
-        self._candidates[start:] = [job for _, job in sorted((position[job.id], job) for job in self._candidates[start:])]
-        step = Step(lane, replace(wanted, limit=wanted.limit - len(in_turn)))
+        by_turn = sorted((position[job.id], job) for job in self._candidates[start:])
+        self._candidates[start:] = [job for _, job in by_turn]
+        step = SearchStep(lane, replace(wanted, limit=wanted.limit - len(in_turn)))
         if step.wanted.limit:
             yield step
         return step

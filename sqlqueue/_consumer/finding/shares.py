@@ -22,7 +22,9 @@ class Contender(NamedTuple):
 
 def share_out(count: int, contenders: Sequence[Contender]) -> list[str]:
     """
-    Give each of so many jobs to the contender with the lowest load for its weight, and among equals to the first. Returns their names.
+    Give each of `count` jobs to the contender with the lowest load for its weight, and return their names.
+
+    The first contender wins a tie.
     """
 
     def rank(index: int, load: float) -> tuple[bool, float, int, float]:
@@ -49,7 +51,7 @@ class QueueShares:
 
     def contenders(self, weights: Mapping[str, int]) -> list[Contender]:
         """
-        A queue is at most one round behind, so it saves up nothing while it is empty.
+        The queues with their loads. A queue is at most one round behind, so it gains no credit while it is empty.
         """
         starts = self._starts
         rounds = max(starts.get(name, 0) / weight for name, weight in weights.items())

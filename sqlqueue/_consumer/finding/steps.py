@@ -12,11 +12,11 @@ from ..._driver.claim import ClaimedRow
 from ..._driver.claim_filter import ClaimFilter
 from ..lanes import Lane
 
-__all__ = ["Step", "Steps"]
+__all__ = ["SearchStep", "SearchSteps"]
 
 
 @dataclass(slots=True)
-class Step:
+class SearchStep:
     """
     A filter for one statement. The generator that has yielded it resumes when the rows have been leased and screened.
     """
@@ -32,4 +32,4 @@ class Step:
 
 
 T = TypeVar("T")
-Steps: TypeAlias = Generator[Step, None, T]
+SearchSteps: TypeAlias = Generator[SearchStep, None, T]
