@@ -1,7 +1,11 @@
 """
-The schema, connections and transactions. `dialects/` has what differs between databases, apart from the column types in the schema and the statements in `_driver/`.
+The schema, connections and transactions.
 
-`database_of(dialect)` finds the class of a database. `now()` and `after()` are its clock. `kind_of(error)` says what an error means.
+`dialects/` has what differs between databases, apart from the column types in the schema and the statements in
+`_driver/`.
+
+`database_of(dialect)` finds the class of a database. `now()` and `after()` are its clock. `kind_of(error)` says what an
+error means.
 """
 
 from __future__ import annotations

@@ -26,9 +26,10 @@ def unusable(error: Exception) -> UnusableDatabase:
                 line = f"the database denied access: {what}; check user, password, database name and privileges"
             return UnusableDatabase(line)
         case ErrorKind.UNSUPPORTED:
-            return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")
+            line = f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»"
+            return UnusableDatabase(line)
         case ErrorKind.CONFLICT:
-            return UnusableDatabase(f"the database stayed busy, somebody holds a lock: {what}; try again")
+            return UnusableDatabase(f"the database stayed busy, another transaction holds a lock: {what}; try again")
         case ErrorKind.LOST | ErrorKind.UNAVAILABLE:
             return UnusableDatabase(f"the database cannot be reached: {what}")
     return UnusableDatabase(f"the database refused a statement: {what}")

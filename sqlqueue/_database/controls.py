@@ -51,7 +51,7 @@ def paused_queues(controls: Iterable[str]) -> frozenset[str]:
 
 def set_control(connection: sa.Connection, tables: Tables, name: str, value: str | None = None) -> None:
     """
-    Write a control, with a new value if none is given.
+    Write a control, with a random value if none is given.
     """
     controls = tables.controls
     values = {"value": value or secrets.token_hex(8), "created_at": now()}
@@ -61,7 +61,7 @@ def set_control(connection: sa.Connection, tables: Tables, name: str, value: str
 
 def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool:
     """
-    Returns False if there is none with this name.
+    Delete a control. Returns False if there is none with this name.
     """
     return connection.execute(sa.delete(tables.controls).where(tables.controls.c.name == name)).rowcount > 0
 

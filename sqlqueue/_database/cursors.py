@@ -24,7 +24,9 @@ def for_driver(connection: sa.Connection, tables: Tables, statement: str, values
     A statement with `:name` parameters and its values, as this driver wants them. The values are not converted.
     """
     sql, names, is_positional = _compiled(tables, connection.dialect, statement)
-    return sql, tuple([values[name] for name in names]) if is_positional else {name: values[name] for name in names}
+    if is_positional:
+        return sql, tuple([values[name] for name in names])
+    return sql, {name: values[name] for name in names}
 
 
 @built_once
@@ -69,19 +71,23 @@ def _send(connection: sa.Connection, cursor: Any, statement: str, parameters: An
     connection.dialect.do_execute(cursor, statement, parameters, context)
 
 
-def _raise_translated(connection: sa.Connection, error: BaseException, statement: str, parameters: Any, cursor: Any) -> NoReturn:
+def _raise_translated(
+    connection: sa.Connection, error: BaseException, statement: str, parameters: Any, cursor: Any
+) -> NoReturn:
     # Given a statement without a context, SQLAlchemy would also wrap errors that are not the driver's.
     named = statement if isinstance(error, connection.dialect.loaded_dbapi.Error) else None
-    connection._handle_dbapi_exception(error, named, parameters, cursor, None)  # noqa: SLF001  # nothing public translates errors
+    connection._handle_dbapi_exception(error, named, parameters, cursor, None)  # noqa: SLF001  # no public equivalent
 
 
 def _needs_sqlalchemy(connection: sa.Connection) -> bool:
     """
-    Whether a log, a listener or a dialect of the application's has to see the statement, or SQLAlchemy may have to begin or refuse.
+    Whether a log, a listener or a dialect of the application's has to see the statement, or SQLAlchemy may have to
+    begin or refuse.
     """
     dialect = connection.dialect
     events = connection.dispatch
-    may_listen = connection._has_events or connection.engine._has_events  # noqa: SLF001  # a connection builds its lists on first use
+    # Check the flags first, because a connection builds its lists of listeners on first use.
+    may_listen = connection._has_events or connection.engine._has_events  # noqa: SLF001  # see above
     return bool(
         connection._echo  # noqa: SLF001  # covers both `echo` and the logger's level
         or (may_listen and (events.before_cursor_execute or events.after_cursor_execute))

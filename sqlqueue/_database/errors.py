@@ -85,12 +85,13 @@ _MYSQL_NUMBERS = _by_code(
         # 1020: MariaDB, the record has changed since the snapshot. 3101: Group Replication rolled the transaction back.
         ErrorKind.CONFLICT: "1020 1205 1206 1213 1317 1412 1613 1614 1969 3024 3101 3572",
         ErrorKind.UNAVAILABLE: (
-            f"{_MYSQL_FAILOVER} 1021 1036 1037 1038 1040 1041 1114 1129 1135 1203 1223 1226 1637 3015 3168 3950 3989"  # full, or frozen
+            f"{_MYSQL_FAILOVER} "
+            "1021 1036 1037 1038 1040 1041 1114 1129 1135 1203 1223 1226 1637 3015 3168 3950 3989"  # full, or frozen
         ),
         # 1180: an error during COMMIT. 0: PyMySQL's InterfaceError on a closed socket.
         ErrorKind.LOST: (
-            "0 1053 1077 1079 1080 1152 1154 1156 1158 1159 1160 1161 1180 1181 1184 1927 2002 2003 2005 2006 2013 2014 2055 3169 "
-            "4031 4081 4082"
+            "0 1053 1077 1079 1080 1152 1154 1156 1158 1159 1160 1161 1180 1181 1184 1927 "
+            "2002 2003 2005 2006 2013 2014 2055 3169 4031 4081 4082"
         ),
         ErrorKind.MISSING_TABLES: "1054 1146 1176",
         ErrorKind.REFUSED: "1044 1045 1049 1130 1142 1143 1227 1698 1820 1862 2026 3118 3159 3955 4150 4151",
@@ -99,7 +100,8 @@ _MYSQL_NUMBERS = _by_code(
         ErrorKind.DUPLICATE: "1062",
     }
 )
-# Numbers with a second meaning, and how to tell it. 1290 names whichever option is in the way. From 4000 on MySQL and MariaDB differ.
+# Numbers with a second meaning, and how to tell it. 1290 names whichever option is in the way. From 4000 on MySQL and
+# MariaDB differ.
 _MYSQL_OTHER_MEANINGS = {
     1290: "--secure-file-priv",
     4031: "trigger",
@@ -109,7 +111,12 @@ _MYSQL_OTHER_MEANINGS = {
     4151: "in file",
 }
 # Drivers report these like a server that is down.
-_TLS_REFUSALS = ("certificate verify failed", "does not match host name", "root certificate file", "requires a valid client certificate")
+_TLS_REFUSALS = (
+    "certificate verify failed",
+    "does not match host name",
+    "root certificate file",
+    "requires a valid client certificate",
+)
 _SQLITE_CODES = _by_code(
     {
         ErrorKind.DUPLICATE: "1555 2067",  # extended codes. The others are primary ones, which stand in the low byte.
@@ -140,9 +147,12 @@ def kind_of(error: Exception) -> ErrorKind:
         found = None if means_other else _MYSQL_NUMBERS.get(str(number))
     elif isinstance(state, str):
         found = _SQLSTATES.get(state) or (ErrorKind.LOST if state.startswith("08") else None)
-        # Somebody has changed a column that a prepared statement returns. The error's text depends on the server's language.
-        if state == "0A000" and getattr(getattr(origin, "diag", None), "source_function", None) == "RevalidateCachedQuery":
-            found = ErrorKind.CONFLICT
+        # Somebody has changed a column that a prepared statement returns. The error's text depends on the server's
+        # language.
+        if state == "0A000":
+            diagnostics = getattr(origin, "diag", None)
+            if getattr(diagnostics, "source_function", None) == "RevalidateCachedQuery":
+                found = ErrorKind.CONFLICT
     return found or _kind_by_message(error, has_code=any(code is not None for code in (sqlite_code, number, state)))
 
 
@@ -153,19 +163,28 @@ def _kind_by_message(error: DBAPIError, *, has_code: bool) -> ErrorKind:
     if "no such table" in text or "no such column" in text:
         return ErrorKind.MISSING_TABLES
     # libpq gives no code for an error at login, only the server's words.
-    refusals = ("authentication failed", "does not exist", "pg_hba.conf", "is not permitted to log in", "permission denied")
+    refusals = (
+        "authentication failed",
+        "does not exist",
+        "pg_hba.conf",
+        "is not permitted to log in",
+        "permission denied",
+    )
     if "FATAL" in text and any(words in text for words in refusals):
         return ErrorKind.REFUSED
-    # Without a code the driver itself spoke: it could not reach the server, lost it, or lost its place in the protocol.
-    spoken_by_driver = isinstance(error, OperationalError | InterfaceError | InternalError) and not has_code
-    return ErrorKind.LOST if spoken_by_driver else ErrorKind.OTHER
+    # An error without a code comes from the driver: it could not reach the server, lost it, or got out of sync with it.
+    is_from_driver = isinstance(error, OperationalError | InterfaceError | InternalError) and not has_code
+    return ErrorKind.LOST if is_from_driver else ErrorKind.OTHER
 
 
 def is_temporary(error: BaseException) -> bool:
     """
-    Whether an attempt to get a connection may succeed later. SQLAlchemy does not wrap all that asyncpg raises while it connects.
+    Whether an attempt to get a connection may succeed later.
+
+    SQLAlchemy does not wrap all that asyncpg raises while it connects.
     """
-    if isinstance(error, OSError) or "None of the hosts match the target attribute" in str(error):  # no primary at present
+    # asyncpg raises an error with this text while no host is the primary.
+    if isinstance(error, OSError) or "None of the hosts match the target attribute" in str(error):
         return True
     wrapped = error if isinstance(error, PoolTimeout) else _wrapped(error) or _wrapped(error.__cause__)
     return wrapped is not None and kind_of(wrapped).is_transient
@@ -173,7 +192,9 @@ def is_temporary(error: BaseException) -> bool:
 
 def _wrapped(error: BaseException | None) -> DBAPIError | None:
     """
-    A database error as SQLAlchemy would raise it. A `handle_error` listener of the application may have raised the driver's own instead.
+    A database error as SQLAlchemy would raise it.
+
+    A `handle_error` listener of the application may have raised the driver's own instead.
     """
     kinds = type(error).__mro__  # not isinstance: a handler's exception may lie about its class
     if DBAPIError in kinds:
@@ -181,13 +202,17 @@ def _wrapped(error: BaseException | None) -> DBAPIError | None:
     if error is None or not any(kind.__module__.lstrip("_").startswith(DRIVERS) for kind in kinds):
         return None
     names = {kind.__name__ for kind in kinds}
-    wrapper = next((kind for kind in (OperationalError, InterfaceError, InternalError) if kind.__name__ in names), DBAPIError)
-    return wrapper(None, None, error)
+    for wrapper in (OperationalError, InterfaceError, InternalError):
+        if wrapper.__name__ in names:
+            return wrapper(None, None, error)
+    return DBAPIError(None, None, error)
 
 
 def note_failed_connect(context: ExceptionContext) -> None:
     """
-    For `handle_error`. Later on, an error at login cannot be told from a lost COMMIT: libpq gives neither a code.
+    Mark an error that was raised while connecting. Call it from a `handle_error` listener.
+
+    Later on, an error at login cannot be told from a lost COMMIT: libpq gives a code for neither.
     """
     if context.connection is None and context.sqlalchemy_exception is not None:
         vars(context.sqlalchemy_exception)["sqlqueue_at_connect"] = True
@@ -220,7 +245,9 @@ def is_failover(error: BaseException | None) -> bool:
 
 def is_serialization_failure(error: BaseException) -> bool:
     """
-    Whether the server has refused a transaction in favour of another one, and expects it to be repeated. A deadlock is one, a timeout not.
+    Whether the server has refused a transaction in favour of another one, and expects it to be repeated.
+
+    A deadlock counts, and a timeout does not.
     """
     number, state = _codes(getattr(_wrapped(error), "orig", None))
     return state in ("40001", "40P01") if number is None else number in (1020, 1213, 3101)
@@ -241,7 +268,9 @@ def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:
     first = origin.args[0] if origin is not None and origin.args else None
     if isinstance(first, dict):  # pg8000 passes on the fields of the server's message
         return None, first.get("C")
-    return first if isinstance(first, int) else None, getattr(origin, "sqlstate", None) or getattr(origin, "pgcode", None)
+    number = first if isinstance(first, int) else None
+    state = getattr(origin, "sqlstate", None) or getattr(origin, "pgcode", None)
+    return number, state
 
 
 def first_line(error: Exception) -> str:

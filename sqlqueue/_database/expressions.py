@@ -19,10 +19,21 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from .schema import Instant
 
-__all__ = ["JsonRows", "after", "before", "json_rows", "microseconds", "now", "now_read", "on_conflict", "render_as", "rows_as_json"]
+__all__ = [
+    "JsonRows",
+    "after",
+    "before",
+    "json_rows",
+    "microseconds",
+    "now",
+    "now_read",
+    "on_conflict",
+    "render_as",
+    "rows_as_json",
+]
 
 
-class _Reckoned(Instant):
+class _ComputedInstant(Instant):
     """
     A timestamp that is not read from a row, so that a datetime can hold it.
     """
@@ -39,13 +50,14 @@ class now(FunctionElement[datetime]):
     """
 
     name = "sqlqueue_now"
-    type = _Reckoned()
+    type = _ComputedInstant()
     inherit_cache = True
 
 
 class now_read(now):
     """
-    The statement's timestamp, for reading it on a connection of the application's: in a form that none of its settings changes.
+    The statement's timestamp, for reading it on a connection of the application's: in a form that none of its settings
+    changes.
     """
 
     name = "sqlqueue_now_read"
@@ -58,7 +70,7 @@ class after(FunctionElement[datetime]):
     """
 
     name = "sqlqueue_after"
-    type = _Reckoned()
+    type = _ComputedInstant()
     inherit_cache = True
 
     def __init__(self, microseconds: Any) -> None:
@@ -122,18 +134,21 @@ class JsonRows(FunctionElement[Any]):
         """
         The rendered parameter, and the position, name and type of each column.
         """
-        (parameter, *columns), kind = self.clauses, compiler.dialect.type_compiler_instance.process
-        typed = [(index, compiler.preparer.quote(column.name), kind(column.type)) for index, column in enumerate(columns)]
+        parameter, *columns = self.clauses
+        render_type = compiler.dialect.type_compiler_instance.process
+        quote = compiler.preparer.quote
+        typed = [(index, quote(column.name), render_type(column.type)) for index, column in enumerate(columns)]
         return compiler.process(parameter, **options), typed
 
 
 def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: Sequence[str]) -> sa.Insert:
     """
-    An INSERT that leaves rows alone whose keys are there, or that changes some of their columns.
+    Add ON CONFLICT to an INSERT: update these columns of existing rows, or do nothing if none is named.
     """
     if not update:
         return insert.on_conflict_do_nothing()
-    return insert.on_conflict_do_update(index_elements=insert.table.primary_key, set_={name: insert.excluded[name] for name in update})
+    new_values = {name: insert.excluded[name] for name in update}
+    return insert.on_conflict_do_update(index_elements=insert.table.primary_key, set_=new_values)
 
 
 def microseconds(seconds: float) -> int:

@@ -18,9 +18,10 @@ OVERDUE = 13.0  # seconds. Heartbeats are at most 12.5 apart
 
 def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str, datetime], float]:
     """
-    The name and the last heartbeat of each, with the seconds since.
+    The seconds since each overdue worker's last heartbeat, by its name and the time of that heartbeat.
     """
-    return {(name, beat): (timestamp - beat).total_seconds() for name, beat, timestamp in connection.execute(_overdue(tables))}
+    rows = connection.execute(_overdue(tables))
+    return {(name, beat): (timestamp - beat).total_seconds() for name, beat, timestamp in rows}
 
 
 @built_once

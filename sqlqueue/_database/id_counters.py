@@ -39,14 +39,21 @@ def highest_references(connection: sa.Connection, tables: Tables) -> dict[sa.Tab
 
 def find_low_counters(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
     """
+    Yield a problem and its fix for each counter that would hand out ids that were used before.
+
     Logical replication copies no sequences, and the highest id in the jobs table is far below those of ended jobs.
     """
     database = database_of(connection.dialect)
     for table, used in highest_references(connection, tables).items():  # first, as counters only grow
-        if not used or (database.reuses_ids and table is tables.batches) or database.id_counter(connection, table) >= used:
+        if not used or (database.reuses_ids and table is tables.batches):
+            continue
+        if database.id_counter(connection, table) >= used:
             continue
         what = "jobs" if table is tables.jobs else "batches"
-        problem = f"new {what} get ids that were used before, so they overwrite kept results or are taken for earlier {what}"
+        problem = (
+            f"new {what} get ids that were used before, "
+            f"so they overwrite kept results or are mistaken for earlier {what}"
+        )
         if fix := database.id_counter_fix(connection, table, used):
             yield problem, f"run: {fix}"
 

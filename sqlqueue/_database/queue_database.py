@@ -41,7 +41,8 @@ SessionFactory: TypeAlias = "Callable[[], Session] | Callable[[], AsyncSession]"
 
 NOT_CONFIGURED = "this queue has no database: give Queue(…) a URL or an engine, or call queue.configure(…)"
 NOT_ASYNC = (
-    "this queue cannot open async sessions on a synchronous Engine: give it an AsyncEngine, or session_factory=async_sessionmaker(…)"
+    "this queue cannot open async sessions on a synchronous Engine: "
+    "give it an AsyncEngine, or session_factory=async_sessionmaker(…)"
 )
 
 
@@ -54,16 +55,20 @@ class QueueDatabase:
         self.tables = tables
         self.session_factory = session_factory
         self.source: URL | Engine | None = None
-        """As it was configured. None if the queue has no database."""
+        """The URL or the engine that was configured. None if the queue has no database."""
         self.store: KeyStore | None = None
         """The tables for built-in middleware. None if the queue has no database."""
         self.lost_claims: list[Any] = []
-        """Claims of this process whose COMMIT got no answer. They outlive their worker's run, so that the next one returns their jobs."""
+        """
+        Claims of this process whose COMMIT got no answer.
+
+        They outlive their worker's run, so that the next one returns their jobs.
+        """
         self.shard: str | None = None
         self.shards: dict[str, QueueDatabase] = {}
-        """Those of the queue, this one included if it is one. A queue with shards has no database of its own."""
+        """All shards of the queue by name, also on a shard. A queue with shards has no database of its own."""
         self.distinct_shards: set[str] = set()
-        """Those that were found to have tables of their own. All shards share this set, and the lock for filling it."""
+        """The shards that were found to have tables of their own. All shards share this set and its lock."""
         self.comparing: threading.Lock = threading.Lock()
         self._likeness: WeakKeyDictionary[sa.Pool, dict[str | None, Likeness]] = WeakKeyDictionary()
         """By pool and schema."""
@@ -87,15 +92,21 @@ class QueueDatabase:
 
     def on_shard(self, name: str | None) -> QueueDatabase:
         """
+        The database of one shard.
+
         Raises:
             OptionError: there is no such shard.
         """
+        if not self.shards:
+            raise OptionError("shard: this queue has no shards")
         if not isinstance(name, str) or name not in self.shards:
-            raise OptionError(f"shard must be one of {', '.join(self.shards)}" if self.shards else "shard: this queue has no shards")
+            raise OptionError(f"shard must be one of {', '.join(self.shards)}")
         return self.shards[name]
 
     def configure_shards(self, engines: Mapping[str, Any], session_factory: SessionFactory | None) -> None:
         """
+        Set the databases of the queue's shards.
+
         Raises:
             NotConfigured: it was configured differently before.
             OptionError: a name or a database is not valid.
@@ -123,25 +134,27 @@ class QueueDatabase:
 
     def likeness(self, bind: Engine | sa.Connection) -> Likeness:
         """
-        How much speaks for it that this leads to the queue's tables.
+        How certain it is that this bind points to the queue's tables.
         """
         known = self._likeness.setdefault(bind.engine.pool, {})
         schema = schema_of(bind, self.tables.jobs)
         if schema not in known:
-            ours = schema_of(self.source, self.tables.jobs) if isinstance(self.source, Engine) else self.tables.jobs.schema
+            ours = self.tables.jobs.schema
+            if isinstance(self.source, Engine):
+                ours = schema_of(self.source, self.tables.jobs)
             known[schema] = likeness(self.source, bind.engine) if schema == ours else Likeness.NOTHING
         return known[schema]
 
     def recognize(self, bind: Engine | sa.Connection) -> None:
         """
-        Remember that this has been found to lead to the queue's tables.
+        Remember that this bind was verified to point to the queue's tables.
         """
         self.watch_jobs(bind.engine)
         self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.CHECKED
 
     def start_watching(self) -> None:
         """
-        Call it before this process runs jobs.
+        Watch the application's engines for silent connections. Call it before this process runs jobs.
         """
         if self._transactions is not None:
             self._transactions.silence.has_worker = True
@@ -187,7 +200,9 @@ class QueueDatabase:
         """
         source = _source(engine)
         if self.has_shards or (self.source is not None and not _same(self.source, source)):
-            raise NotConfigured(f"this queue is configured for {self} already; use a second Queue for a second database")
+            raise NotConfigured(
+                f"this queue is configured for {self} already; use a second Queue for a second database"
+            )
         if self.source is None:
             self._set_source(engine)
         if session_factory is not None:
@@ -207,8 +222,9 @@ class QueueDatabase:
         """
         Close the queue's own connections. The application's engine stays open.
         """
-        for shard in self.shards.values() if self.has_shards else ():
-            shard.close()
+        if self.has_shards:
+            for shard in self.shards.values():
+                shard.close()
         if self._transactions is not None:
             self._transactions.close()
         if self._producer is not None:
@@ -276,7 +292,7 @@ class QueueDatabase:
 
     def now(self) -> datetime:
         """
-        The database's clock. That of this host may be wrong.
+        The time by the database's clock. This host's clock may be wrong.
         """
         timestamp: datetime = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
         return timestamp
@@ -288,12 +304,15 @@ class QueueDatabase:
 
     def _lack_of_database(self) -> NotConfigured:
         if self.shards:
-            return NotConfigured(f"this queue has shards, and this needs one of them: use queue.shard(…) with {', '.join(self.shards)}")
+            names = ", ".join(self.shards)
+            return NotConfigured(f"this queue has shards, and this call needs one: use queue.shard(…) with {names}")
         return NotConfigured(NOT_CONFIGURED)
 
     def new_session(self, kind: type[Session] = Session) -> Session:
         """
-        A session from `session_factory`. If that makes none, one of this kind on the application's engine or on one of ours.
+        A session from `session_factory`.
+
+        If that makes none, one of this kind on the application's engine or on one of ours.
 
         Raises:
             NotConfigured: the queue has neither.
@@ -314,12 +333,15 @@ class QueueDatabase:
 
     def factory_engine(self, *, is_async: bool) -> Engine | None:
         """
-        Where a sessionmaker of this kind sends jobs. None if that does not show before a job runs: a function may need the job.
+        The engine on which a sync or an async sessionmaker writes jobs.
+
+        None if that is not known before a job runs: a factory function may need the running job, so it is not called.
 
         Raises:
             NotTransactional: it makes a ShardedSession that has no such shard.
         """
-        factory: Any = getattr(self.session_factory, "session_factory", self.session_factory)  # a scoped session has one inside
+        # Unwrap a scoped session.
+        factory: Any = getattr(self.session_factory, "session_factory", self.session_factory)
         if not (is_async_instance(factory, "async_sessionmaker") if is_async else isinstance(factory, sessionmaker)):
             return None
         try:
@@ -331,11 +353,14 @@ class QueueDatabase:
 
     def check_sessions(self) -> None:
         """
+        Check that no transaction manager controls the sessions of `session_factory`.
+
         Raises:
             NotTransactional: transactional handlers could not commit the sessions of `session_factory`.
         """
-        factory = getattr(self.session_factory, "session_factory", self.session_factory)  # a scoped_session has one inside
-        if zope.is_loaded() and isinstance(factory, sessionmaker):  # a function may need a running job, so it is not called here
+        factory = getattr(self.session_factory, "session_factory", self.session_factory)  # unwraps a scoped session
+        # A function may need a running job, so it is not called here.
+        if zope.is_loaded() and isinstance(factory, sessionmaker):
             zope.refuse_managed(factory())
 
     def new_connection(self) -> sa.Connection:
@@ -376,15 +401,21 @@ class QueueDatabase:
 
     def check_async_sessions(self) -> None:
         """
+        Check that the queue has a factory, an engine or a driver for async sessions.
+
         Raises:
             NotConfigured: the queue cannot open async sessions.
         """
-        if self._from_factory(is_async=True) is None and isinstance(source := self._checked_async_source(), OwnAsyncEngines):
+        if self._from_factory(is_async=True) is not None:
+            return
+        source = self._checked_async_source()
+        if isinstance(source, OwnAsyncEngines):
             source.url()
 
     def async_pool_capacity(self) -> int | None:
         """
-        How many connections the application's AsyncEngine hands out at once. None if the queue knows none, or it has no limit.
+        How many connections the application's AsyncEngine hands out at once. None if the queue knows none, or it has no
+        limit.
         """
         bind = getattr(self.session_factory, "kw", {}).get("bind")  # of a sessionmaker
         engine = getattr(bind, "sync_engine", None) or getattr(self._async_source, "sync_engine", None)
@@ -392,17 +423,19 @@ class QueueDatabase:
 
     def _from_factory(self, *, is_async: bool) -> Any:
         """
-        A session from `session_factory`. None if there is no factory, or it makes the other kind: a queue may have handlers of both.
+        A session from `session_factory`. None if there is no factory, or it makes the other kind: a queue may have
+        handlers of both.
         """
         factory: Any = self.session_factory
         if factory is None or (is_async and isinstance(factory, scoped_session)):
             return None
         made = factory.session_factory() if is_async_instance(factory, "async_scoped_session") else factory()
         if made is None:
-            raise TypeError("session_factory: it has to make a Session, got NoneType")
+            raise TypeError("session_factory must return a Session, got NoneType")
         if is_async_instance(made) != is_async:
             return None
-        if self._transactions is not None and self._transactions.silence.has_worker:  # a function shows its engine only now
+        # If the factory is a function, its engine is known only now.
+        if self._transactions is not None and self._transactions.silence.has_worker:
             self.watch_jobs(getattr(made.sync_session if is_async else made, "bind", None))
         return made
 
@@ -418,7 +451,9 @@ class QueueDatabase:
     def _engine_of(self, session: Session) -> Engine:
         bind = jobs_bind(session, self.tables)
         if isinstance(bind, sa.Connection):
-            raise NotTransactional("the sessions of this session_factory share a Connection: let the handler take a Session")
+            raise NotTransactional(
+                "the sessions of this session_factory share a Connection: let the handler take a Session"
+            )
         return bind
 
     def _writing_engine(self) -> Engine:

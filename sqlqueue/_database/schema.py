@@ -1,8 +1,8 @@
 """
 The tables: the one source of truth that `create_all`, the emitted migration and the snapshots are made from.
 
-Types that differ between databases are variants here, so that no other module needs to know. Every variant names MySQL *and*
-MariaDB: under a `mariadb+pymysql://` URL SQLAlchemy does not look at the variants for MySQL.
+Types that differ between databases are variants here, so that no other module needs to know. Every variant names MySQL
+*and* MariaDB: under a `mariadb+pymysql://` URL SQLAlchemy does not look at the variants for MySQL.
 """
 
 from __future__ import annotations
@@ -55,16 +55,18 @@ A SELECT of any columns.
 
 INNODB = ("mysql", "mariadb")
 
-NAME_LENGTH = 190  # what older InnoDB can index in utf8mb4; ours are ASCII, yet a job's name should fit wherever it is copied to
+# Older InnoDB can index this much in utf8mb4. Our columns are ASCII, but a job's name should fit wherever it is copied
+# to.
+NAME_LENGTH = 190
 QUEUE_LENGTH = 80
 TOKEN_LENGTH = 64
 FAIR_KEY_LENGTH = QUEUE_LENGTH + len("/-100/") + NAME_LENGTH
 OWN_NAME = "sqlqueue_name"
 """In the `info` of an index: its name before any naming convention."""
 JOB_COLUMNS_SINCE_V2 = ("errors", "checkpoint")
-"""Of jobs and failed jobs. Ask `has_v2` before naming them in a statement."""
+"""Columns of jobs and failed jobs. Check `has_v2` before naming them in a statement."""
 JOB_COLUMNS_SINCE_V3 = ("fair_key",)
-"""Also of finished jobs. Ask `has_v3`."""
+"""Columns of jobs, failed jobs and finished jobs. Check `has_v3` before naming them."""
 
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
 LATEST = datetime.max.replace(tzinfo=UTC)
@@ -73,15 +75,19 @@ LATEST = datetime.max.replace(tzinfo=UTC)
 FAR = datetime(9500, 1, 1, tzinfo=UTC)
 """Only parked jobs are due later, also when a test has moved its clock."""
 
-_STORED = sa.DateTime().with_variant(mysql.DATETIME(fsp=6), *INNODB).with_variant(postgresql.TIMESTAMP(timezone=True), "postgresql")
+_STORED = (
+    sa.DateTime()
+    .with_variant(mysql.DATETIME(fsp=6), *INNODB)
+    .with_variant(postgresql.TIMESTAMP(timezone=True), "postgresql")
+)
 
 
 class Instant(TypeDecorator[datetime]):
     """
     A timestamp in UTC: aware datetimes in Python, whatever the database calls it.
 
-    PostgreSQL stores `timestamptz`, MySQL and MariaDB `DATETIME(6)` in UTC, and SQLite text that sorts by time. The clock in `_database`
-    has the same format.
+    PostgreSQL stores `timestamptz`, MySQL and MariaDB `DATETIME(6)` in UTC, and SQLite text that sorts by time. The
+    clock in `_database` has the same format.
     """
 
     impl = sa.DateTime
@@ -103,7 +109,7 @@ class Instant(TypeDecorator[datetime]):
         return Readable(column)
 
     def result_processor(self, dialect: Dialect, coltype: object) -> Callable[[Any], datetime | None]:
-        # Instead of the dialect's own: that of SQLite raises for a string that is not a timestamp.
+        # Replaces the dialect's processor, which on SQLite raises for a string that is not a timestamp.
         return lambda value: None if value is None else in_utc(value)
 
     def __repr__(self) -> str:
@@ -115,7 +121,7 @@ class Instant(TypeDecorator[datetime]):
 
 class _InnodbInstant(Instant):
     """
-    The same on MySQL and MariaDB.
+    `Instant` for MySQL and MariaDB.
     """
 
     impl = mysql.DATETIME
@@ -124,7 +130,7 @@ class _InnodbInstant(Instant):
         return "DATETIME(fsp=6)"
 
 
-# Alembic writes a column's type into a migration by its module and its repr: there, these are SQLAlchemy's types that they stand for.
+# Alembic renders a column's type by its module and its repr. This makes migrations name SQLAlchemy's types, not ours.
 Instant.__module__ = "sqlalchemy.types"
 _InnodbInstant.__module__ = "sqlalchemy.dialects.mysql"
 
@@ -138,7 +144,7 @@ def _instant() -> Instant:
 
 class Readable(FunctionElement[datetime]):
     """
-    A timestamp, or the nearest that a datetime can hold where the driver raises for others: one such row would stop all readers.
+    A timestamp, clamped to the range of `datetime` where the driver would raise: one such row would stop all readers.
     """
 
     name = "sqlqueue_readable"
@@ -156,8 +162,10 @@ def _(element: Readable, compiler: Any, **options: Any) -> str:
 
 def in_utc(timestamp: Any) -> datetime:
     """
-    Convert a timestamp from the driver to an aware datetime. It may be naive, or a string on SQLite. Any other string becomes the earliest
-    or the latest timestamp, depending on where it sorts.
+    Convert a timestamp from the driver to an aware datetime.
+
+    It may be naive, or a string on SQLite. Any other string becomes the earliest or the latest timestamp, depending on
+    where it sorts.
     """
     try:
         known = timestamp if isinstance(timestamp, datetime) else datetime.fromisoformat(timestamp)
@@ -203,8 +211,20 @@ class Tables:
         """
         Every table, in an order in which they can be created.
         """
-        tables = (self.jobs, self.failed, self.keys, self.workers, self.controls, self.turns, self.batches, self.batch_changes)
-        return (*tables, self.schedules, self.history, *self.since_v2, *self.since_v4)
+        return (
+            self.jobs,
+            self.failed,
+            self.keys,
+            self.workers,
+            self.controls,
+            self.turns,
+            self.batches,
+            self.batch_changes,
+            self.schedules,
+            self.history,
+            *self.since_v2,
+            *self.since_v4,
+        )
 
     @property
     def since_v2(self) -> tuple[sa.Table, ...]:
@@ -222,9 +242,13 @@ class Tables:
 
     def of_version(self, version: int) -> tuple[sa.Table, ...]:
         """
-        Those of `all` that a version has, from version 1 on.
+        The tables that exist in a version, from version 1 on.
         """
-        later = (*(self.since_v2 if version < 2 else ()), *(self.since_v4 if version < 4 else ()))
+        later: list[sa.Table] = []
+        if version < 2:
+            later += self.since_v2
+        if version < 4:
+            later += self.since_v4
         return tuple(table for table in self.all if table not in later)
 
 
@@ -236,7 +260,7 @@ def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatena
     @wraps(build)
     def find(tables: Tables, /, *terms: P.args, **options: P.kwargs) -> T:
         known = tables.built.get(build)
-        if known is None:  # at most so many: the terms may name the dialect of an engine that nobody uses any more
+        if known is None:  # the cache is bounded, as an argument may be the dialect of an engine that is no longer used
             known = tables.built.setdefault(build, lru_cache(maxsize=64)(partial(build, tables)))
         found: T = known(*terms, **options)
         return found
@@ -255,7 +279,7 @@ def built_for(table: sa.Table, key: Hashable, build: Callable[[], T]) -> T:
 
 
 _owners: WeakValueDictionary[int, Tables] = WeakValueDictionary()
-"""By the identity of each of their tables, which they keep alive."""
+"""By the `id()` of each table. The owner keeps its tables alive, so no id is reused meanwhile."""
 
 
 @built_once
@@ -281,9 +305,17 @@ def build_tables(metadata: sa.MetaData | None, *, prefix: str = "sqlqueue_", sch
     tables = Tables(
         metadata=metadata,
         prefix=prefix,
-        jobs=table("jobs", _job_columns(), ready=READY_COLUMNS, ordered=["ordered_by", "id"], fair=["fair_key", "available_at", "id"]),
+        jobs=table(
+            "jobs",
+            _job_columns(),
+            ready=READY_COLUMNS,
+            ordered=["ordered_by", "id"],
+            fair=["fair_key", "available_at", "id"],
+        ),
         controls=table("controls", _control_columns()),
-        failed=table("failed_jobs", _failed_columns(), failed_at=["failed_at"], queue=["queue", "failed_at"], batch=["batch_id"]),
+        failed=table(
+            "failed_jobs", _failed_columns(), failed_at=["failed_at"], queue=["queue", "failed_at"], batch=["batch_id"]
+        ),
         keys=table("keys", _key_columns(), expires_at=["expires_at"]),
         workers=table("workers", _worker_columns()),
         turns=table("turns", _turn_columns()),
@@ -292,7 +324,11 @@ def build_tables(metadata: sa.MetaData | None, *, prefix: str = "sqlqueue_", sch
         schedules=table("schedules", _schedule_columns()),
         history=table("history", _history_columns(), ended_at=["ended_at"]),
         finished=table(
-            "finished_jobs", _finished_columns(), finished_at=["finished_at", "id"], expires_at=["expires_at"], batch=["batch_id", "id"]
+            "finished_jobs",
+            _finished_columns(),
+            finished_at=["finished_at", "id"],
+            expires_at=["expires_at"],
+            batch=["batch_id", "id"],
         ),
         job_stats=table("job_stats", _job_stats_columns(), ended_at=["ended_at"]),
         stored_schedules=table("stored_schedules", _stored_schedule_columns(), due=["available_at"]),
@@ -312,30 +348,48 @@ READY_COLUMNS = ("queue", "priority", "available_at", "id")
 
 def _check_name(option: str, value: str, length: int) -> None:
     if not isinstance(value, str) or len(value) > length or not re.fullmatch(r"[A-Za-z0-9_ -]*", value):
-        raise OptionError(f"{option} must be at most {length} letters, digits, spaces, hyphens and underscores, got {value!r}")
+        raise OptionError(
+            f"{option} must be at most {length} letters, digits, spaces, hyphens and underscores, got {value!r}"
+        )
 
 
 def _table(
-    metadata: sa.MetaData, prefix: str, schema: str | None, name: str, columns: list[sa.Column[Any]], /, **indexes: Sequence[str]
+    metadata: sa.MetaData,
+    prefix: str,
+    schema: str | None,
+    name: str,
+    columns: list[sa.Column[Any]],
+    /,
+    **indexes: Sequence[str],
 ) -> sa.Table:
     """
+    Define a table with its indexes, unless the metadata has it already.
+
     Args:
-        indexes: the columns of each index, by what follows the table's name in its own.
+        indexes: the columns of each index, by the suffix of its name.
     """
     known = metadata.tables.get(prefix + name if schema is None else f"{schema}.{prefix}{name}")
     if known is not None:  # a second queue over the same metadata shares the tables
         return known
-    options: dict[str, Any] = {"sqlite_autoincrement": True} if name == "jobs" else {}  # failed and finished jobs keep their ids
+    # Failed and finished jobs keep their ids.
+    options: dict[str, Any] = {"sqlite_autoincrement": True} if name == "jobs" else {}
     # Error messages hold any character, whatever the database's own default is.
     for database in INNODB:
-        options |= {f"{database}_engine": "InnoDB", f"{database}_charset": "utf8mb4", f"{database}_collate": "utf8mb4_bin"}
+        options |= {
+            f"{database}_engine": "InnoDB",
+            f"{database}_charset": "utf8mb4",
+            f"{database}_collate": "utf8mb4_bin",
+        }
     table = sa.Table(prefix + name, metadata, *columns, schema=schema, **options)
     for suffix, index_columns in indexes.items():
         index_name = f"{table.name}_{suffix}"
         # PostgreSQL and SQLite can leave rows out of an index. So jobs without a batch or a key have no entry there.
         rare = table.c[index_columns[0]] if table.c[index_columns[0]].nullable else None
-        partial: dict[str, Any] = {} if rare is None else dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
-        if index_columns is READY_COLUMNS:  # true for all rows, but statements by id do not imply it: see version 3 of the tables
+        partial: dict[str, Any] = {}
+        if rare is not None:
+            partial = dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
+        if index_columns is READY_COLUMNS:
+            # True for all rows, but statements by id do not imply it: see version 3 of the tables.
             partial = {"postgresql_where": table.c.queue.is_not(None)}
         sa.Index(index_name, *(table.c[column] for column in index_columns), info={OWN_NAME: index_name}, **partial)
     return table
@@ -361,9 +415,11 @@ def _id() -> sa.BigInteger:
 
 def _fair_key() -> sa.Column[Any]:
     """
-    `queue/priority/key`. Compared byte for byte on PostgreSQL too, so that the keys of a lane are one range of the index.
+    `queue/priority/key`. Compared byte for byte on PostgreSQL too, so that the keys of a lane are one range of the
+    index.
     """
-    return sa.Column("fair_key", _ascii(FAIR_KEY_LENGTH).with_variant(sa.String(FAIR_KEY_LENGTH, collation="C"), "postgresql"))
+    on_postgresql = sa.String(FAIR_KEY_LENGTH, collation="C")
+    return sa.Column("fair_key", _ascii(FAIR_KEY_LENGTH).with_variant(on_postgresql, "postgresql"))
 
 
 def _counts(*names: str) -> list[sa.Column[Any]]:
@@ -527,7 +583,8 @@ def _stored_schedule_columns() -> list[sa.Column[Any]]:
         sa.Column("overlap", sa.Boolean(), nullable=False),
         sa.Column("paused", sa.Boolean(), nullable=False),
         sa.Column("next_at", _instant(), nullable=False),
-        sa.Column("available_at", _instant(), nullable=False),  # when workers check it: next_at, or later after an error or a lock
+        # When workers check it: next_at, or later after an error or a lock.
+        sa.Column("available_at", _instant(), nullable=False),
         sa.Column("last_at", _instant()),
         sa.Column("last_job_id", sa.BigInteger()),
         sa.Column("last_is_batch", sa.Boolean()),

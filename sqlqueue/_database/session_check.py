@@ -1,5 +1,7 @@
 """
-For `doctor`: whether workers could end the transaction of a handler whose host has vanished. It tries that on a session of its own.
+For `doctor`: whether workers could end the transaction of a handler whose host has vanished.
+
+It tries that on a session of its own.
 """
 
 from __future__ import annotations
@@ -28,10 +30,11 @@ class Note(NamedTuple):
     advice: str
 
 
-POOLER = "connections go through a pooler or proxy, so only that can end the transactions of a host that has vanished"
+POOLER = "connections go through a pooler or proxy, and only it can end the transactions of a host that has vanished"
 NO_NAMED_LOCKS = Note(
     "this server has no GET_LOCK, so workers cannot end the transactions of a host that has vanished",
-    "let the server send TCP keepalives: set tcp_keepalive_time = 10, tcp_keepalive_interval = 5 and tcp_keepalive_probes = 4",
+    "enable TCP keepalives on the server: "
+    "set tcp_keepalive_time = 10, tcp_keepalive_interval = 5 and tcp_keepalive_probes = 4",
 )
 
 
@@ -40,10 +43,12 @@ def examine_sessions(database: QueueDatabase) -> Iterator[tuple[str, str]]:
         return
     engines = {database.factory_engine(is_async=is_async) or database.engine for is_async in (False, True)}
     found = set()
+    driver_error = database.engine.dialect.loaded_dbapi.Error
     for engine in engines:
         # An engine that cannot connect is not this check's subject.
-        with suppress(*DATABASE_ERRORS, SqlQueueError, database.engine.dialect.loaded_dbapi.Error), ExitStack() as cleanup:
-            if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
+        with suppress(*DATABASE_ERRORS, SqlQueueError, driver_error), ExitStack() as cleanup:
+            probe = consumer_engine(engine) if engine.dialect.is_async else engine
+            if probe is not engine:
                 cleanup.callback(probe.dispose)
             found.add(_try_to_end_a_session(database, probe))
     yield from sorted(filter(None, found))
@@ -54,7 +59,8 @@ def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[s
     owner = secrets.token_hex(16)
     with engine.connect() as victim:
         victim.detach()
-        with closing(driver := victim.connection.dbapi_connection):  # type: ignore[type-var]
+        driver = victim.connection.dbapi_connection
+        with closing(driver):  # type: ignore[type-var]
             try:
                 if mark_session(driver, engine.dialect, owner, None) is None:
                     return Note(POOLER, kind.pooler_advice)

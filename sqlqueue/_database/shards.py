@@ -18,12 +18,16 @@ from .schema import Query
 __all__ = ["find_shard", "has_row", "leads_elsewhere", "shard_at"]
 
 
-def find_shard(database: QueueDatabase, session: object, named: Iterable[str | None], method: str, *, connects: bool = True) -> str | None:
+def find_shard(
+    database: QueueDatabase, session: object, named: Iterable[str | None], method: str, *, connects: bool = True
+) -> str | None:
     """
-    The shard on which a call writes. A name is trusted for an engine that the queue does not know, such as one to a pooler.
+    The shard on which a call writes.
+
+    A name is trusted for an engine that the queue does not know, such as one to a pooler.
 
     Args:
-        named: what the options of its jobs say.
+        named: the `shard` option of each of its jobs.
         connects: False in `queue.fake()`. Then the session may be a mock, and the shard may stay unknown.
 
     Raises:
@@ -32,7 +36,9 @@ def find_shard(database: QueueDatabase, session: object, named: Iterable[str | N
     """
     names = {database.on_shard(name).shard for name in set(named) - {None}}
     if len(names) > 1:
-        raise OptionError(f"shard: the jobs of one {method}, chain or batch commit together, so they cannot name different shards")
+        raise OptionError(
+            f"shard: the jobs of one {method}, chain or batch commit together, so they cannot name different shards"
+        )
     own = sync_session(session)
     names = (names | {None if own is None else own.info.get(SHARD)}) - {None}
     name = min(names, key=str, default=None)
@@ -43,8 +49,11 @@ def find_shard(database: QueueDatabase, session: object, named: Iterable[str | N
         bind = jobs_bind(own, database.tables, name)
     elif type(session) is sa.Connection:
         bind = session
-    if len(names := (names | {None if bind is None else shard_at(database, bind)}) - {None}) > 1:
-        raise NotTransactional(f"this {method} is for one shard and its session for another: {' and '.join(sorted(map(str, names)))}")
+    if bind is not None:
+        names |= {shard_at(database, bind)} - {None}
+    if len(names) > 1:
+        listed = " and ".join(sorted(map(str, names)))
+        raise NotTransactional(f"this {method} is for one shard and its session for another: {listed}")
     if connects and not names:
         raise NotTransactional(
             f"{method}: this session is not known to lead to one of the shards {', '.join(database.shards)}. "
@@ -65,7 +74,7 @@ def shard_at(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str | 
 
 def has_row(connection: sa.Connection, query: Query) -> bool:
     """
-    False also in a database without the queue's tables.
+    Whether a query finds a row. False if the database does not have the queue's tables.
     """
     try:
         return connection.execute(query).first() is not None
@@ -77,6 +86,10 @@ def has_row(connection: sa.Connection, query: Query) -> bool:
 
 def leads_elsewhere(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str:
     schema = schema_of(bind, database.tables.jobs)
-    place = bind.engine.url.set(query={}).render_as_string() + (f", schema {schema}" if schema else "")  # a query may hold a password
-    place += " with its own user or connect_args" if database.likeness(bind) else ""
-    return f"session_factory leads to {place}, which is not the database of {f'shard {database.shard}' if database.shard else 'the queue'}"
+    target = bind.engine.url.set(query={}).render_as_string()  # a query may hold a password
+    if schema:
+        target += f", schema {schema}"
+    if database.likeness(bind):
+        target += " with its own user or connect_args"
+    owner = f"shard {database.shard}" if database.shard else "the queue"
+    return f"session_factory leads to {target}, which is not the database of {owner}"

@@ -1,5 +1,5 @@
 """
-Catches a pooler in transaction mode before a worker is forced to listen through it, and leaves its settings to other clients.
+Detects a pooler in transaction mode. A worker forced to listen through one would leak its settings to other clients.
 """
 
 from __future__ import annotations
@@ -15,9 +15,12 @@ __all__ = ["shares_sessions"]
 
 def shares_sessions(database: QueueDatabase) -> bool:
     """
-    Whether one connection is seen in two sessions of the server, or two in one. False proves nothing: a pooler may do so at any time.
+    Whether one connection is seen in two sessions of the server, or two in one.
+
+    False proves nothing: a pooler may do so at any time.
     """
-    if not (query := database_of(database.engine.dialect).listener_session_query):
+    query = database_of(database.engine.dialect).listener_session_query
+    if not query:
         return False
 
     def session_of(connection: sa.Connection) -> int:

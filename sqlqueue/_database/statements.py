@@ -20,7 +20,9 @@ __all__ = ["has_steps", "lock_or_insert", "wake_workers"]
 
 def has_steps(table: sa.Table) -> sa.ColumnElement[bool]:
     """
-    Whether a queued, failed or finished job has stored a step. A queued one then counts as started, although it may have no lease.
+    Whether a queued, failed or finished job has stored a step.
+
+    A queued one then counts as started, although it may have no lease.
     """
     return table.c.headers.is_not(None) & table.c.headers.like(f'%"{STEPS.name}":%')
 
@@ -36,11 +38,12 @@ def lock_or_insert(
         exist: they are expected to be there, which saves a statement.
     """
     missing = {row["key"]: row for row in rows}
-    locked = list[sa.Row[Any]]()
+    locked: list[sa.Row[Any]] = []
     while missing:  # again if the transaction that we waited for has deleted some
         groups = list(in_groups(sorted(missing)))
-        for keys in () if exist else groups:
-            database_of(connection.dialect).insert_missing(connection, table, [missing[key] for key in keys])
+        if not exist:
+            for keys in groups:
+                database_of(connection.dialect).insert_missing(connection, table, [missing[key] for key in keys])
         for keys in groups:
             for row in connection.execute(locking, {"ids": keys}).all():
                 locked.append(row)

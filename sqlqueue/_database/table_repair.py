@@ -25,6 +25,8 @@ __all__ = ["repair_tables"]
 
 def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, defects: Sequence[Defect]) -> None:
     """
+    Create the missing tables, columns and indexes, rebuild invalid indexes, and drop leftover ones.
+
     Args:
         op: Alembic's operations, on a connection or for a script.
 
@@ -35,8 +37,10 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
         return
     op = operations_for(op, tables.prefix, schema, start=version, end=VERSION)
     columns = [defect.table.c[defect.name] for defect in defects if defect.kind == "column"]
-    for column in (column for column in columns if not column.nullable):
-        raise UnusableDatabase(f"the column {column.table.name}.{column.name} is missing, and needs values: restore it from a backup")
+    for column in columns:
+        if not column.nullable:
+            name = f"{column.table.name}.{column.name}"
+            raise UnusableDatabase(f"the column {name} is missing, and needs values: restore it from a backup")
     missing = {defect.table for defect in defects if defect.kind == "table"}
     if missing.intersection(tables.since_v4):
         v4.upgrade(op, tables.prefix, schema)
@@ -50,7 +54,8 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
 
     if columns:
         alter_in_use(op, list(dict.fromkeys(column.table.name for column in columns)), schema, add_columns)
-    # The index of ready jobs comes after the others, since processes recognize version 3 by it. A leftover may serve claims until then.
+    # The index of ready jobs comes after the others, since processes recognize version 3 by it. A leftover may serve
+    # claims until then.
     for table in reversed(tables.all):
         indexes = [defect for defect in defects if defect.kind == "index" and defect.table.name == table.name]
         indexes.sort(key=lambda defect: (defect.state == "left over", defect.name == tables.ready_index))
@@ -63,12 +68,15 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
         op.run_checked()  # an upgrade that follows fails with it
 
 
-def _build_concurrently(op: Resumable, tables: Tables, schema: str | None, version: int, defects: Sequence[Defect]) -> None:
+def _build_concurrently(
+    op: Resumable, tables: Tables, schema: str | None, version: int, defects: Sequence[Defect]
+) -> None:
+    replaces_ready_index = any(defect.name == tables.ready_index for defect in defects)
     with changing_indexes(op, defects[0].table.name, schema) as indexes:
         for defect in defects:
             if defect.state == "left over":
-                # The replacement takes that one over. If it fails, the leftover is the only index for claims.
-                if not (defect.name == f"{tables.ready_index}_new" and any(other.name == tables.ready_index for other in defects)):
+                # The replacement reuses a leftover `_new` index. If it fails, that is the only index for claims.
+                if not (replaces_ready_index and defect.name == f"{tables.ready_index}_new"):
                     indexes.drop(defect.name)
             elif defect.name == tables.ready_index:
                 indexes.replace(defect.name, v3.READY, where="queue IS NOT NULL" if version >= 3 else None)
@@ -84,7 +92,8 @@ def _build(op: Resumable, index: sa.Index, schema: str | None) -> None:
     assert index.table is not None
     names = [column.name for column in index.columns]
     where = _condition(index)
-    op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sa.text(where) if where else None)
+    sqlite_where = sa.text(where) if where else None
+    op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sqlite_where)
 
 
 def _index_of(defect: Defect) -> sa.Index:

@@ -1,5 +1,7 @@
 """
-Whether the tables have been migrated. This release also runs on versions 1 to 3, without the features that need a later one.
+Whether the tables have been migrated.
+
+This release also runs on versions 1 to 3, without the features that need a later one.
 """
 
 from __future__ import annotations
@@ -36,10 +38,11 @@ HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue 
 
 def has_v2(connection: sa.Connection, tables: Tables) -> bool:
     """
-    Only a yes is cached, so running processes notice a migration at once.
+    Whether the tables have at least version 2. Only True is cached, so running processes notice a migration at once.
     """
     migrated = _migrated_engines(tables, 2)
-    # By the column that the migration adds last. A table would not do: `create_all` adds the new tables to version 1, but no columns.
+    # Look for the column that the migration adds last. A table proves nothing: `create_all` adds the new tables to
+    # version 1, but no columns.
     if connection.engine not in migrated and has_column(connection, tables.jobs, JOB_COLUMNS_SINCE_V2[-1]):
         migrated.add(connection.engine)
     return connection.engine in migrated
@@ -47,49 +50,57 @@ def has_v2(connection: sa.Connection, tables: Tables) -> bool:
 
 def has_v3(connection: sa.Connection, tables: Tables) -> bool:
     """
-    As `has_v2`, by the index that the migration makes last.
+    Like `has_v2`, for version 3. Looks for the index that the migration creates last.
     """
     migrated = _migrated_engines(tables, 3)
-    indexes = tables.ready_index, tables.fair_index
-    if connection.engine not in migrated and has_v2(connection, tables) and has_last_index(connection, tables.jobs, *indexes):
+    if connection.engine in migrated:
+        return True
+    if has_v2(connection, tables) and has_last_index(connection, tables.jobs, tables.ready_index, tables.fair_index):
         migrated.add(connection.engine)
     return connection.engine in migrated
 
 
 def has_v4(connection: sa.Connection, tables: Tables) -> bool:
     """
-    As `has_v2`, by the table that the migration makes last.
+    Like `has_v2`, for version 4. Looks for the table that the migration creates last.
     """
     migrated = _migrated_engines(tables, 4)
-    if connection.engine not in migrated and has_v3(connection, tables) and has_column(connection, tables.signals, "sent_at"):
+    if connection.engine in migrated:
+        return True
+    if has_v3(connection, tables) and has_column(connection, tables.signals, "sent_at"):
         migrated.add(connection.engine)
     return connection.engine in migrated
 
 
 def has_fair_keys(connection: sa.Connection, tables: Tables) -> bool:
     """
-    `has_v3` for each claim: a no is cached for some seconds.
+    `has_v3` for use in every claim: False is cached too, for a few seconds.
     """
     recheck_at = _recheck_times(tables)
     if time.monotonic() < recheck_at.get(connection.engine, 0.0):
         return False
-    if not (found := has_v3(connection, tables)):
+    found = has_v3(connection, tables)
+    if not found:
         recheck_at[connection.engine] = time.monotonic() + RECHECK_SECONDS
     return found
 
 
 def serves_older_releases(connection: sa.Connection, tables: Tables) -> bool:
     """
-    On PostgreSQL: whether processes before 0.4 may still use the tables. An operator says that they are gone by dropping their index.
+    On PostgreSQL: whether processes before 0.4 may still use the tables.
+
+    An operator says that they are gone by dropping their index.
     """
-    exists = sa.text("SELECT to_regclass(:name) IS NOT NULL")
-    return not has_v3(connection, tables) or bool(
-        connection.scalar(exists, {"name": qualified(connection, tables.jobs, f"{tables.jobs.name}_lanes")})
-    )
+    if not has_v3(connection, tables):
+        return True
+    index = qualified(connection, tables.jobs, f"{tables.jobs.name}_lanes")
+    return bool(connection.scalar(sa.text("SELECT to_regclass(:name) IS NOT NULL"), {"name": index}))
 
 
 def require_v2(connection: sa.Connection, tables: Tables, feature: str) -> None:
     """
+    Check that the tables have at least version 2, which this feature needs.
+
     Raises:
         UnusableDatabase: the tables are older.
     """
@@ -121,13 +132,19 @@ def existing_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table
     The tables of this database's version, with their columns.
     """
     missing = missing_job_columns(connection, tables)
-    absent = (*(tables.since_v2 if JOB_COLUMNS_SINCE_V2[-1] in missing else ()), *(() if has_v4(connection, tables) else tables.since_v4))
-    return {table: [column for column in table.c if column.name not in missing] for table in tables.all if table not in absent}
+    absent: list[sa.Table] = []
+    if JOB_COLUMNS_SINCE_V2[-1] in missing:
+        absent += tables.since_v2
+    if not has_v4(connection, tables):
+        absent += tables.since_v4
+    present = [table for table in tables.all if table not in absent]
+    return {table: [column for column in table.c if column.name not in missing] for table in present}
 
 
 def table_version(connection: sa.Connection, tables: Tables) -> int | None:
     """
-    The version of the tables, also where an autogenerated revision has made them and recorded none. None if tables are missing.
+    The version of the tables, also where an autogenerated revision has made them and recorded none. None if tables are
+    missing.
     """
     schema = connection.schema_for_object(tables.jobs)
     version = migrations.find_version(connection, tables.prefix, schema)

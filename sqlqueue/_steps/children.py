@@ -1,5 +1,7 @@
 """
-The children of a join. They are the members of a batch, and each has a row among its parent's steps, into which its end is written.
+The children of a join.
+
+They are the members of a batch, and each has a row among its parent's steps, into which its end is written.
 """
 
 from __future__ import annotations
@@ -18,7 +20,15 @@ from .._jobs.outcomes import Status
 from .._jobs.steps import Kind
 from .records import DONE, FAILED, WAITING, Step
 
-__all__ = ["BATCH_PREFIX", "insert_children", "open_joins", "parents_of", "read_children", "record_children", "unfinished_batches"]
+__all__ = [
+    "BATCH_PREFIX",
+    "insert_children",
+    "open_joins",
+    "parents_of",
+    "read_children",
+    "record_children",
+    "unfinished_batches",
+]
 
 BATCH_PREFIX = "join: "
 """How the name of a join's batch begins, so that the end of any other batch costs no query."""
@@ -26,23 +36,27 @@ BATCH_PREFIX = "join: "
 
 def insert_children(connection: sa.Connection, tables: Tables, join: Step, names: Sequence[str]) -> None:
     """
+    Write a waiting row for each child of a join.
+
     Args:
-        names: those of the jobs, in the order given.
+        names: the job names of the children, in the order given.
     """
     steps = tables.steps.c
-    shared = connection.execute(sa.select(steps.job_id, steps.batch_id, steps.started_at).where(steps.id == join.id)).mappings().one()
-    rows = [{**shared, "kind": Kind.CHILD.value, "name": name, "state": WAITING, "member": number} for number, name in enumerate(names, 1)]
+    query = sa.select(steps.job_id, steps.batch_id, steps.started_at).where(steps.id == join.id)
+    shared = {**connection.execute(query).mappings().one(), "kind": Kind.CHILD.value}
+    rows = [{**shared, "name": name, "state": WAITING, "member": number} for number, name in enumerate(names, 1)]
     for group in in_groups(rows):
         database_of(connection.dialect).insert_all(connection, tables.steps, group)
 
 
 def read_children(connection: sa.Connection, tables: Tables, job_id: int, batch: int) -> Sequence[Any]:
     """
-    The `name`, `state`, `result` and `error` of each, in the order given.
+    The `name`, `state`, `result` and `error` of each child, in the order given.
     """
     steps = tables.steps.c
     query = sa.select(steps.name, steps.state, steps.result, steps.error).order_by(steps.member)
-    return connection.execute(query.where(steps.job_id == job_id, steps.batch_id == batch, steps.kind == Kind.CHILD.value)).all()
+    query = query.where(steps.job_id == job_id, steps.batch_id == batch, steps.kind == Kind.CHILD.value)
+    return connection.execute(query).all()
 
 
 def record_children(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> None:
@@ -55,17 +69,24 @@ def record_children(connection: sa.Connection, tables: Tables, endings: Sequence
     for job in endings:
         if job.status is not Status.DONE:
             problem = f"has failed: {one_line(job.failure.last_error)}" if job.failure else f"was {job.status}"
+        elif job.report.result_error:
+            problem = f"is done, but its result was not stored: {job.report.result_error}"
         else:
-            problem = f"is done, but its result was not stored: {job.report.result_error}" if job.report.result_error else ""
-        error = database_of(connection.dialect).storable(connection, f"job {job.id} ({job.name}) {problem}") if problem else None
-        state, result = (FAILED, None) if problem else (DONE, job.report.result)
-        rows.append({"batch": job.batch, "number": job.lineage and job.lineage.number, "state": state, "result": result, "error": error})
+            problem = ""
+        child: dict[str, Any] = {"batch": job.batch, "number": job.lineage and job.lineage.number}
+        if problem:
+            error = database_of(connection.dialect).storable(connection, f"job {job.id} ({job.name}) {problem}")
+            rows.append({**child, "state": FAILED, "result": None, "error": error})
+        else:
+            rows.append({**child, "state": DONE, "result": job.report.result, "error": None})
     connection.execute(_recording(tables), rows)
 
 
 def unfinished_batches(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> set[int]:
+    if not ids:
+        return set()
     batches = tables.batches.c
-    return set(connection.scalars(sa.select(batches.id).where(batches.id.in_(ids), batches.finished_at.is_(None)))) if ids else set()
+    return set(connection.scalars(sa.select(batches.id).where(batches.id.in_(ids), batches.finished_at.is_(None))))
 
 
 def parents_of(connection: sa.Connection, tables: Tables, batches: Sequence[int]) -> Sequence[int]:
@@ -82,11 +103,13 @@ def open_joins(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]
     The batches that these jobs wait for.
     """
     steps = tables.steps.c
-    query = sa.select(steps.batch_id).where(steps.job_id.in_(job_ids), steps.kind == Kind.JOIN.value, steps.state == WAITING)
+    is_open_join = (steps.kind == Kind.JOIN.value, steps.state == WAITING)
+    query = sa.select(steps.batch_id).where(steps.job_id.in_(job_ids), *is_open_join)
     return connection.scalars(query).all() if job_ids and has_v4(connection, tables) else ()
 
 
 @built_once
 def _recording(tables: Tables) -> sa.Update:
     steps = tables.steps.c
-    return sa.update(tables.steps).where(steps.member == sa.bindparam("number"), steps.batch_id == sa.bindparam("batch"))
+    is_child = (steps.member == sa.bindparam("number"), steps.batch_id == sa.bindparam("batch"))
+    return sa.update(tables.steps).where(*is_child)

@@ -46,7 +46,8 @@ FINISHING = f"""WITH job AS (
 {UPDATE_FOR_STEP}
 RETURNING id, statement_timestamp() AS at
 ) INSERT INTO {{steps}} (job_id, kind, name, state, result, started_at, ended_at)
-SELECT id, '{Kind.STEP}', CAST(:name AS text), '{DONE}', CAST(:result AS text), at - CAST(:took AS bigint) * interval '1 microsecond', at
+SELECT id, '{Kind.STEP}', CAST(:name AS text), '{DONE}', CAST(:result AS text), \
+at - CAST(:took AS bigint) * interval '1 microsecond', at
 FROM job"""
 
 
@@ -70,7 +71,7 @@ class Step(NamedTuple):
 
 def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> list[Step]:
     """
-    All but the children of its joins.
+    The steps of a job, without the children of its joins.
     """
     rows = connection.execute(_loading(tables), {"job": job_id})
     return [
@@ -92,11 +93,21 @@ def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tu
 
 def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step, took: float = 0.0) -> Step:
     """
+    Store a step or a wait, and return it with its id.
+
     Args:
-        took: how many seconds ago it has started.
+        took: how many seconds ago it started.
     """
-    values: dict[str, Any] = {"job_id": job_id, "kind": step.kind.value, "name": stored_name(step.name), "state": step.state}
-    values |= {"result": step.result, "error": step.error, "started": microseconds(-took), "timeout": microseconds(step.timeout or 0)}
+    values: dict[str, Any] = {
+        "job_id": job_id,
+        "kind": step.kind.value,
+        "name": stored_name(step.name),
+        "state": step.state,
+        "result": step.result,
+        "error": step.error,
+        "started": microseconds(-took),
+        "timeout": microseconds(step.timeout or 0),
+    }
     if step.batch is not None:
         values |= {"batch_id": step.batch, "member": 0}
     statement = _inserting(tables, step.state == WAITING, step.timeout is not None)
@@ -107,17 +118,28 @@ def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: St
     return step._replace(id=key[0])
 
 
-def insert_finished_step(connection: sa.Connection, tables: Tables, delivery: Delivery, step: Step, took: float, *, attempt: int) -> bool:
+def insert_finished_step(
+    connection: sa.Connection, tables: Tables, delivery: Delivery, step: Step, took: float, *, attempt: int
+) -> bool:
     """
     Store a step and update its job with one statement, where the database `writes_two_tables`.
 
-    Returns False and writes nothing if the job is not this delivery's, or if its first step has to be noted among other headers.
+    Returns False and writes nothing if the job is not this delivery's, or if its first step has to be noted among other
+    headers.
     """
     jobs = table_name(connection, tables.jobs)
     steps = table_name(connection, tables.steps)
     statement = FINISHING.format(jobs=jobs, steps=steps, plan=database_of(connection.dialect).plan_comment())
-    values = {"id": delivery.id, "token": delivery.token, "attempts": attempt, "has_steps": delivery.has_steps, "header": ONLY_HEADER}
-    values |= {"name": stored_name(step.name), "result": step.result, "took": microseconds(took)}
+    values = {
+        "id": delivery.id,
+        "token": delivery.token,
+        "attempts": attempt,
+        "has_steps": delivery.has_steps,
+        "header": ONLY_HEADER,
+        "name": stored_name(step.name),
+        "result": step.result,
+        "took": microseconds(took),
+    }
     return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
 
 
@@ -125,13 +147,16 @@ def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:
     """
     Store how a wait has ended.
     """
-    connection.execute(_ending(tables), {"row": step.id, "state": step.state, "result": step.result, "error": step.error})
+    values = {"row": step.id, "state": step.state, "result": step.result, "error": step.error}
+    connection.execute(_ending(tables), values)
     return step
 
 
 def without_jobs(connection: sa.Connection, tables: Tables, job_ids: Collection[int]) -> set[int]:
     """
-    Those of up to 500 ids that no queued, failed or kept job with steps has. One statement sees a job that is moving between two tables.
+    Those of up to 500 ids that no queued, failed or kept job with steps has.
+
+    One statement sees a job that is moving between two tables.
     """
     return set(job_ids) - set(connection.scalars(_owners(tables), {"ids": sorted(job_ids)}))
 
@@ -142,13 +167,14 @@ def delete_steps(connection: sa.Connection, tables: Tables, job_ids: Sequence[in
     """
     if not (job_ids and has_v4(connection, tables)):
         return
-    # The steps are read first. So those are safe that a later job with the same id writes meanwhile.
+    # Read the steps first, so that steps which a later job with the same id writes meanwhile are not deleted.
     rows = connection.execute(_of_jobs(tables), {"ids": job_ids}).all()
     gone = without_jobs(connection, tables, job_ids) if rows else set()
     rows = [row for row in rows if row.job_id in gone]
     for ids in in_groups(sorted(row.id for row in rows)):
         connection.execute(database_of(connection.dialect).delete_by_key(tables.steps), {"ids": ids})
-    forget_waits(connection, tables, {(read_name(row.name), row.job_id) for row in rows if (row.kind, row.state) == (Kind.SIGNAL, WAITING)})
+    waits = {(read_name(row.name), row.job_id) for row in rows if (row.kind, row.state) == (Kind.SIGNAL, WAITING)}
+    forget_waits(connection, tables, waits)
 
 
 @built_once
@@ -161,7 +187,8 @@ def _loading(tables: Tables) -> Query:
 @built_once
 def _of_jobs(tables: Tables) -> Query:
     steps = tables.steps.c
-    return sa.select(*steps["id", "job_id", "kind", "state", "name"]).where(steps.job_id.in_(sa.bindparam("ids", expanding=True)))
+    columns = steps["id", "job_id", "kind", "state", "name"]
+    return sa.select(*columns).where(steps.job_id.in_(sa.bindparam("ids", expanding=True)))
 
 
 @built_once
@@ -174,7 +201,8 @@ def _owners(tables: Tables) -> sa.Executable:
 @built_once
 def _inserting(tables: Tables, is_waiting: bool, has_timeout: bool) -> sa.Insert:
     due_at = after(sa.bindparam("timeout")) if has_timeout else None
-    return sa.insert(tables.steps).values(started_at=after(sa.bindparam("started")), due_at=due_at, ended_at=None if is_waiting else now())
+    ended_at = None if is_waiting else now()
+    return sa.insert(tables.steps).values(started_at=after(sa.bindparam("started")), due_at=due_at, ended_at=ended_at)
 
 
 @built_once

@@ -1,5 +1,7 @@
 """
-Signals, one row for each key. The sender and the job that waits both lock that row, so exactly one of signal and timeout wins.
+Signals, one row for each key.
+
+The sender and the job that waits both lock that row, so exactly one of signal and timeout wins.
 
     waiting ── signal ──> sent ── the job reads it ──> taken
        └────── timeout ─> timed_out ── signal ───────> late
@@ -55,7 +57,7 @@ class KeyIsLocked(Exception):
 
 def stored_name(name: str) -> str:
     """
-    In ASCII, so that a name matches again whatever the encoding of the database or the connection is.
+    Escape a name to ASCII, so that it matches again whatever the encoding of the database or the connection is.
     """
     return name.encode("unicode_escape").decode()
 
@@ -64,13 +66,16 @@ def read_name(stored: str) -> str:
     return stored.encode().decode("unicode_escape", "replace")
 
 
-def send_signal(connection: sa.Connection, tables: Tables, name: str, value: str, keep: float) -> tuple[Answer, int | None]:
+def send_signal(
+    connection: sa.Connection, tables: Tables, name: str, value: str, keep: float
+) -> tuple[Answer, int | None]:
     """
     Store a signal in the caller's transaction. Also returns the job that waits for it.
     """
     (row,) = lock_or_insert(connection, tables.signals, _locking_one(tables), [_free_row(name)], exist=False)
     is_free = row.is_expired and not _living(connection, tables, [row.job_id])
-    state, job_id = (WAITING, None) if is_free else (row.state, row.job_id)
+    state = WAITING if is_free else row.state
+    job_id = None if is_free else row.job_id
     if state not in (WAITING, TIMED_OUT):
         return "duplicate", None
     new = {"state": SENT, "value": value} if state == WAITING else {"state": LATE, "value": None}
@@ -78,9 +83,13 @@ def send_signal(connection: sa.Connection, tables: Tables, name: str, value: str
     return ("accepted", job_id) if state == WAITING else ("late", None)
 
 
-def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: int, *, gives_up: bool) -> tuple[str, str | None]:
+def take_signal(
+    connection: sa.Connection, tables: Tables, name: str, job_id: int, *, gives_up: bool
+) -> tuple[str, str | None]:
     """
-    Take the signal if it is there. Otherwise record that the job waits, or that it has timed out. Returns the new state and the value.
+    Take the signal if it is there.
+
+    Otherwise record that the job waits, or that it has timed out. Returns the new state and the value.
 
     Raises:
         KeyIsLocked: it is not known yet whether the signal is there.
@@ -92,19 +101,26 @@ def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: in
         raise StepError(f"job {row.job_id} waits for the signal {name!r} or has done so, and a key serves only one job")
     state = WAITING if row.is_expired and row.job_id != job_id else row.state
     if state not in (WAITING, SENT):
-        raise StepError(f"the signal {name!r} was used by job {row.job_id}, and a key can be used only once until it expires")
-    new = TAKEN if state == SENT else TIMED_OUT if gives_up else WAITING
-    values: dict[str, Any] = {} if new == TAKEN else {"sent_at": None, "expires_at": after(microseconds(KEEP_SECONDS))}
-    connection.execute(sa.update(tables.signals).where(signals.key == row.key).values(state=new, value=None, job_id=job_id, **values))
-    return new, row.value if new == TAKEN else None
+        raise StepError(
+            f"the signal {name!r} was used by job {row.job_id}, and a key can be used only once until it expires"
+        )
+    update = sa.update(tables.signals).where(signals.key == row.key).values(value=None, job_id=job_id)
+    if state == SENT:
+        connection.execute(update.values(state=TAKEN))
+        return TAKEN, row.value
+    new_state = TIMED_OUT if gives_up else WAITING
+    connection.execute(update.values(state=new_state, sent_at=None, expires_at=after(microseconds(KEEP_SECONDS))))
+    return new_state, None
 
 
 def lock_waits(connection: sa.Connection, tables: Tables, names: Collection[str]) -> dict[tuple[str, int], str]:
     """
-    Lock the keys of jobs that are being suspended. Returns their states by key and job, without the keys that others have locked.
+    Lock the keys of jobs that are being suspended. Returns their states by key and job, without the keys that others
+    have locked.
     """
     rows = _lock_free_rows(connection, tables, [_key(name) for name in names])
-    # A sender whose snapshot is too old to show the suspension must not miss it. On PostgreSQL this write makes it start over.
+    # A sender whose snapshot is too old to show the suspension must not miss it. On PostgreSQL this write makes it
+    # start over.
     if waiting := [{"row": row.key} for row in rows if row.state == WAITING]:
         connection.execute(_touching(tables), waiting)
     return {(read_name(row.name), row.job_id): row.state for row in rows}
@@ -115,7 +131,8 @@ def forget_waits(connection: sa.Connection, tables: Tables, waits: Collection[tu
     Free the keys that these jobs were still waiting for when they ended. A key that is locked expires by itself.
     """
     rows = _lock_free_rows(connection, tables, [_key(name) for name, _ in waits])
-    _delete(connection, tables, [row.key for row in rows if row.state == WAITING and (read_name(row.name), row.job_id) in waits])
+    unanswered = [row.key for row in rows if row.state == WAITING and (read_name(row.name), row.job_id) in waits]
+    _delete(connection, tables, unanswered)
 
 
 def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
@@ -124,7 +141,8 @@ def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequ
     """
     expired = [row for row in _lock_free_rows(connection, tables, keys) if row.is_expired]
     living = _living(connection, tables, [row.job_id for row in expired])
-    _delete(connection, tables, gone := [row.key for row in expired if row.job_id not in living])
+    gone = [row.key for row in expired if row.job_id not in living]
+    _delete(connection, tables, gone)
     return len(gone)
 
 
@@ -133,7 +151,8 @@ def is_in_force(tables: Tables) -> sa.ColumnElement[bool]:
     Whether a key has not expired. Answers must not depend on when a worker last pruned.
     """
     signals = tables.signals.c
-    return sa.or_(signals.expires_at > now(), *(sa.exists().where(table.c.id == signals.job_id) for table in (tables.jobs, tables.failed)))
+    job_exists = [sa.exists().where(table.c.id == signals.job_id) for table in (tables.jobs, tables.failed)]
+    return sa.or_(signals.expires_at > now(), *job_exists)
 
 
 def _key(name: str) -> str:
@@ -146,7 +165,8 @@ def _free_row(name: str) -> dict[str, Any]:
 
 def _lock_at_once(connection: sa.Connection, tables: Tables, name: str) -> sa.Row[Any]:
     database = database_of(connection.dialect)
-    if not (rows := _lock_free_rows(connection, tables, [_key(name)])):
+    rows = _lock_free_rows(connection, tables, [_key(name)])
+    if not rows:
         try:
             with database.without_waiting(connection):
                 database.insert_if_absent(connection, tables.signals, _free_row(name))
@@ -154,7 +174,8 @@ def _lock_at_once(connection: sa.Connection, tables: Tables, name: str) -> sa.Ro
             if not is_lock_timeout(error):
                 raise
             raise KeyIsLocked from None
-        if not (rows := _lock_free_rows(connection, tables, [_key(name)])):
+        rows = _lock_free_rows(connection, tables, [_key(name)])
+        if not rows:
             raise KeyIsLocked
     return rows[0]
 
@@ -180,7 +201,8 @@ def _delete(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> N
 
 def _reading(tables: Tables) -> Query:
     signals = tables.signals.c
-    return sa.select(*signals["key", "name", "state", "value", "job_id"], (signals.expires_at <= now()).label("is_expired"))
+    is_expired = (signals.expires_at <= now()).label("is_expired")
+    return sa.select(*signals["key", "name", "state", "value", "job_id"], is_expired)
 
 
 @built_once

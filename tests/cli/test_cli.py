@@ -219,7 +219,7 @@ def test_tables_of_another_name_are_found_without_an_app(shop: Path) -> None:
     ("url", "message"),
     [
         ("foo://user:secret@host/db", "--url: foo is not supported; use postgresql, mysql, mariadb or sqlite"),
-        ("postgresql//user:secret@host/db", "--url: this is not a database URL; it looks like postgresql://user:password@host/database"),
+        ("postgresql//user:secret@host/db", "--url: this is not a database URL; use the form postgresql://user:password@host/database"),
         ("postgresql://user:secret@host:port/db", "--url: the port is not a number"),
         ("sqlite://", "--url: an in-memory SQLite database cannot be shared with a worker"),
         ("env:NOT_SET", "--url: the environment variable NOT_SET is not set"),

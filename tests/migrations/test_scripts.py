@@ -251,7 +251,7 @@ def test_what_the_script_of_0_4_has_left_is_named_and_repaired(url, statement, w
 
 def test_older_workers_get_their_index_before_the_claim_index_is_made_partial(url):
     psql(url, "\n".join(line for line in SCRIPT_OF_0_4.splitlines() if "_lanes" not in line and "_ready" not in line))
-    assert "the index sqlqueue_jobs_ready is that of an older version" in doctor(url)
+    assert "the index sqlqueue_jobs_ready is from an older version" in doctor(url)
     done("migrate", "--url", url)
     assert ask(url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NOT NULL")
     assert_migrated(url)

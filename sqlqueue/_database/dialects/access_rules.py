@@ -1,5 +1,7 @@
 """
-Row-level security and grants on PostgreSQL that do not fit the queue's tables. Each function yields problems with their fixes.
+Row-level security and grants on PostgreSQL that do not fit the queue's tables.
+
+Each function yields problems with their fixes.
 """
 
 from __future__ import annotations
@@ -21,39 +23,51 @@ NAMED_TABLES = "unnest(CAST(:tables AS text[])) AS name JOIN pg_class ON pg_clas
 
 def find_hidden_tables(connection: sa.Connection, tables: Sequence[sa.Table]) -> Iterator[tuple[str, str]]:
     """
-    Without a policy that admits the user, the server shows no rows and no error.
+    Find tables whose row-level security has no policy for the user. The server then returns no rows and no error.
     """
     if connection.dialect.name != "postgresql":
         return
     secured = f"SELECT name, quote_ident(current_user) FROM {NAMED_TABLES} WHERE row_security_active(pg_class.oid)"
-    for name, user in connection.execute(sa.text(secured), {"tables": [table_name(connection, table) for table in tables]}).all():
+    names = [table_name(connection, table) for table in tables]
+    for name, user in connection.execute(sa.text(secured), {"tables": names}).all():
         if refused := [command for code, command in COMMANDS.items() if not _is_admitted(connection, name, code)]:
             yield (
                 f"row-level security on {name} admits no {' or '.join(refused)} by {user}",
-                f"leave {user} out of restrictive policies, and run: CREATE POLICY sqlqueue ON {name} TO {user} USING (true)",
+                f"leave {user} out of restrictive policies, "
+                f"and run: CREATE POLICY sqlqueue ON {name} TO {user} USING (true)",
             )
 
 
 def _is_admitted(connection: sa.Connection, table: str, command: str) -> bool:
     """
+    Whether the table's policies allow this command to the user.
+
     A condition that reads a column counts as true, since a worker may be meant to see only some rows.
     """
     query = """
-        SELECT polpermissive, CASE WHEN strpos(CAST(condition AS text), '{VAR ') = 0 THEN pg_get_expr(condition, polrelid) END
+        SELECT polpermissive,
+            CASE WHEN strpos(CAST(condition AS text), '{VAR ') = 0 THEN pg_get_expr(condition, polrelid) END
         FROM pg_policy, COALESCE(CASE WHEN :command = 'a' THEN polwithcheck END, polqual) AS condition
         WHERE polrelid = to_regclass(:table) AND CAST(polcmd AS text) IN (:command, '*')
-            AND EXISTS (SELECT FROM unnest(polroles) AS role WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)"""
-    permissive = list[bool]()
-    restrictive = list[bool]()
+            AND EXISTS (SELECT FROM unnest(polroles) AS role
+                WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)"""
+    permissive: list[bool] = []
+    restrictive: list[bool] = []
     for is_permissive, condition in connection.execute(sa.text(query), {"table": table, "command": command}).all():
         holds = condition is None or connection.scalar(sa.select(sa.literal_column(condition)))
-        (permissive if is_permissive else restrictive).append(bool(holds))
+        if is_permissive:
+            permissive.append(bool(holds))
+        else:
+            restrictive.append(bool(holds))
     return any(permissive) and all(restrictive)
 
 
 def find_exposed_tables(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
     """
-    Supabase grants these roles everything on new tables in `public`. Tables with row-level security are left to their policies.
+    Find tables on which one of the `API_ROLES` has privileges.
+
+    Supabase grants these roles everything on new tables in `public`. Tables with row-level security are left to their
+    policies.
     """
     if connection.dialect.name != "postgresql":
         return
@@ -66,6 +80,7 @@ def find_exposed_tables(connection: sa.Connection, tables: Tables) -> Iterator[t
     values = {"tables": [table_name(connection, table) for table in tables.all], "roles": API_ROLES}
     for role, names in connection.execute(sa.text(query), values).all():
         yield (
-            f"the role {role} has privileges on the queue's tables, so callers of the database's HTTP API may read or push jobs",
+            f"the role {role} has privileges on the queue's tables, "
+            "so callers of the database's HTTP API may read or push jobs",
             f"keep the tables in a private schema, or run: REVOKE ALL ON {names} FROM {role}, PUBLIC",
         )

@@ -1,5 +1,7 @@
 """
-The interface to a database, with the implementation that most of them share. Each database has a class of its own for the rest.
+The interface to a database, with the implementation that most of them share.
+
+Each database has a class of its own for the rest.
 """
 
 from __future__ import annotations
@@ -66,7 +68,8 @@ def text(statement: str, *columns: str) -> Any:
     A statement as text, parsed only once.
 
     Args:
-        columns: the names of the columns that it returns. Without them SQLAlchemy works them out at each execution, for 30 µs.
+        columns: the names of the columns that it returns. Without them SQLAlchemy works them out at each execution, for
+            30 µs.
     """
     parsed = sa.text(statement)
     return parsed.columns(*(sa.column(name) for name in columns)) if columns else parsed
@@ -74,21 +77,22 @@ def text(statement: str, *columns: str) -> Any:
 
 def in_groups(items: Sequence[T], size: int = MAX_IDS_PER_STATEMENT) -> Iterator[Sequence[T]]:
     """
-    The portions that one statement may carry.
+    Split items into groups that are small enough for one statement.
     """
     return (items[start : start + size] for start in range(0, len(items), size))
 
 
 def not_among(ids: Sequence[int]) -> str:
     """
-    To append to a WHERE clause.
+    A condition that excludes these ids, to append to a WHERE clause.
     """
     return f" AND id NOT IN ({', '.join(map(str, ids))})" if ids else ""
 
 
 def schema_of(engine: Engine | sa.Connection, table: sa.Table) -> str | None:
     """
-    The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to reflection.
+    The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to
+    reflection.
     """
     schemas: Mapping[str | None, str | None] = engine.get_execution_options().get("schema_translate_map") or {}
     return schemas.get(table.schema, table.schema)
@@ -129,7 +133,9 @@ class Listener(Protocol):
     @property
     def connection(self) -> sa.Connection | None:
         """
-        In autocommit, to mark the worker as asleep and to claim what a notification has named. None where this is not needed.
+        A connection in autocommit mode, to mark the worker as asleep and to claim what a notification has named.
+
+        None where this is not needed.
         """
 
     def wait(self, timeout: float) -> bool:
@@ -147,7 +153,7 @@ class Listener(Protocol):
 
     def close(self) -> None:
         """
-        Give up the connection.
+        Close the connection.
         """
 
 
@@ -166,9 +172,9 @@ class Database(ABC):
     tls_example: ClassVar[str] = ""
     """The options of a URL that verify the server's certificate."""
     pooler_advice: ClassVar[str] = "let it send TCP keepalives to its clients, and give up on one after half a minute"
-    """How a pooler or proxy comes to end the transactions of a host that has vanished."""
+    """How to make a pooler or proxy end the transactions of a host that has vanished."""
     grant_advice: ClassVar[str] = ""
-    """How a user comes to see and end the sessions of others."""
+    """How to allow a user to see and end the sessions of others."""
     may_lack_named_locks: ClassVar[bool] = False
     listener_session_query: ClassVar[str] = ""
     """Returns the id of the server's session, where a listener needs one to itself."""
@@ -177,7 +183,9 @@ class Database(ABC):
     poll_max: ClassVar[float]
     """The longest pause between two polls of an idle worker, in seconds, where nothing wakes it."""
     lease_grace: ClassVar[float] = 0.0
-    """How much longer than its lease a job stays out of reach, as a part of the lease, so that live workers renew first."""
+    """
+    How long after its lease a job stays unclaimable, as a fraction of the lease, so that live workers renew first.
+    """
     locks_rows: ClassVar[bool] = True
     """Otherwise a transaction locks the whole database when it writes."""
     writes_two_tables: ClassVar[bool] = False
@@ -189,7 +197,7 @@ class Database(ABC):
     has_old_snapshots: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
 
-    # --- connections ------------------------------------------------------------------------------------------------------
+    # --- connections --------------------------------------------------------------------------------------------------
 
     def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
         """
@@ -215,21 +223,23 @@ class Database(ABC):
     @abstractmethod
     def prepare(self, engine: Engine) -> None:
         """
-        Let the connections of an engine of the queue's own have the settings that its statements need.
+        Configure the connections of the queue's own engine for its statements.
         """
 
     def begin(self, connection: sa.Connection) -> None:  # noqa: B027  # nothing to do on most
         """
-        Let the transaction that SQLAlchemy has begun exist for the database, too, so that a savepoint is a part of it.
+        Make sure that the database has begun SQLAlchemy's transaction, so that a savepoint is a part of it.
         """
 
     def use_autocommit(self, connection: sa.Connection) -> None:
         """
-        Let each statement on this connection of the queue's own commit by itself, which saves the round trips of a transaction.
+        Put one of the queue's own connections into autocommit mode, which saves the round trips of a transaction.
         """
         connection.execution_options(**{AUTOCOMMIT: True})
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
+    def listen(
+        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+    ) -> Listener | None:
         """
         Open a listener for new jobs. Returns None if the database has nothing like that.
 
@@ -238,11 +248,12 @@ class Database(ABC):
         """
         return None
 
-    # --- connections of the application -----------------------------------------------------------------------------------
+    # --- connections of the application -------------------------------------------------------------------------------
 
     def check_transactional(self, connection: sa.Connection) -> None:
         """
-        Ask the driver, without a round trip, whether what is written here commits and rolls back with the caller's work.
+        Ask the driver, without a round trip, whether what is written here commits and rolls back with the caller's
+        work.
 
         Raises:
             NotTransactional: it would be committed at once, or could outlive the caller's rollback.
@@ -262,14 +273,18 @@ class Database(ABC):
 
     def lock_for_writing(self, connection: sa.Connection, tables: Tables) -> None:
         """
-        Call it before a read that a write follows. On SQLite a transaction that has read fails at once if it has to wait for the lock.
+        Take SQLite's write lock. Call it before a read that a write follows.
+
+        On SQLite a transaction that has already read fails at once if it has to wait for the lock.
         """
         if not self.locks_rows:
             connection.execute(sa.delete(tables.keys).where(sa.false()))
 
     def without_waiting(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
-        Inside the block, a statement that meets a locked row fails as soon as the server allows. The caller has to roll back then.
+        Inside the block, a statement that meets a locked row fails as soon as the server allows.
+
+        The caller has to roll back then.
         """
         return nullcontext()
 
@@ -287,7 +302,9 @@ class Database(ABC):
 
     def remembers_reads(self, connection: sa.Connection) -> bool:
         """
-        Whether this transaction conflicts with those that write to a table or an index page that it has read. Then find rows `BY_CTID`.
+        Whether this transaction conflicts with those that write to a table or an index page that it has read.
+
+        Then find rows `BY_CTID`.
         """
         return False
 
@@ -317,7 +334,8 @@ class Database(ABC):
 
     def commit_without_flush(self) -> str:
         """
-        A true condition that lets the statement's transaction commit without waiting for the disk, where the server allows that.
+        A true condition that lets the statement's transaction commit without waiting for the disk, where the server
+        allows that.
         """
         return "1 = 1"
 
@@ -341,7 +359,7 @@ class Database(ABC):
 
     def version_problem(self, dialect: sa.Dialect) -> str | None:
         """
-        Say so if the server is too old in a way that a failing statement would not reveal.
+        A message if the server is too old in a way that a failing statement would not reveal.
         """
         return None
 
@@ -377,17 +395,19 @@ class Database(ABC):
 
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
         """
-        The number of the oldest transaction whose dead rows have to be kept, and that of the next one, where `walks_dead_rows`.
+        The number of the oldest transaction whose dead rows have to be kept, and that of the next one, where
+        `walks_dead_rows`.
         """
         return 0, 0
 
     def writers(self, connection: sa.Connection, table: sa.Table) -> set[str | None]:
         """
-        Identifies the open transactions that write to a table, where `walks_dead_rows`. None stands for any that cannot be identified.
+        Identifies the open transactions that write to a table, where `walks_dead_rows`. None stands for any that cannot
+        be identified.
         """
         return {None}
 
-    # --- rows by their keys -----------------------------------------------------------------------------------------------
+    # --- rows by their keys -------------------------------------------------------------------------------------------
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
         """
@@ -396,10 +416,13 @@ class Database(ABC):
         # Numbers are written into the statement: a parameter each takes longer than all that the server does with it.
         return column.in_(sa.bindparam("ids", expanding=True, literal_execute=isinstance(column.type, sa.BigInteger)))
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(
+        self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False
+    ) -> tuple[Query, sa.FromClause]:
         """
-        A query without columns that joins the table to `json_rows(types)`, and those rows. Their first column is the id, and the parameter
-        `ids` repeats it.
+        A query without columns that joins the table to `json_rows(types)`, and those rows.
+
+        Their first column is the id, and the parameter `ids` repeats it.
 
         Args:
             by_ctid: find the only row by the parameter `ctid`. See `remembers_reads`.
@@ -409,19 +432,19 @@ class Database(ABC):
 
     def index_hint(self, index: str) -> str:
         """
-        To follow a table in a statement that is written as text, where reading another index would lock other rows.
+        An index hint to put after a table's name in SQL text, where reading another index would lock other rows.
         """
         return ""
 
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         """
-        Lock the rows that a query finds. It passes over rows that others have locked, or waits for them.
+        Lock the rows that a query finds. Rows that others have locked are skipped, unless `wait` is set.
         """
         return query.with_for_update(skip_locked=not wait)
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
-        Lock the rows whose primary keys are in the parameter `ids`, in this order. As `lock`, it passes over locked rows or waits.
+        Like `lock`, for the rows whose primary keys are in the parameter `ids`, in this order.
         """
         (key,) = table.primary_key.columns
         return self.lock(query.where(self.among(key)).order_by(key), wait=wait)
@@ -436,17 +459,26 @@ class Database(ABC):
         (key,) = table.primary_key.columns
         return sa.delete(table).where(self.among(key))
 
-    # --- finding due jobs -------------------------------------------------------------------------------------------------
+    # --- finding due jobs ---------------------------------------------------------------------------------------------
 
     @abstractmethod
-    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+    def find_fair_keys(
+        self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int
+    ) -> Sequence[Any]:
         """
-        The first fair keys in this range that have due jobs, each with the earliest due time as text. Hops from key to key in the index.
+        The first fair keys in this range that have due jobs, each with the earliest due time as text.
+
+        Hops from key to key in the index.
         """
 
     @abstractmethod
     def lock_fair_shares(
-        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        lane: tuple[str, int],
+        shares: Sequence[FairShare],
+        skip: Sequence[int],
     ) -> Sequence[Any]:
         """
         Lock the first due jobs of each key, passing over locked ones. Returns their ids and keys.
@@ -455,27 +487,36 @@ class Database(ABC):
     @abstractmethod
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         """
-        The lanes of these queues, or of all if none is named: queue, priority, `next_at` (when its first row may be claimed) and `now`.
+        The lanes of these queues, or of all if none is named: queue, priority, `next_at` (when its first row may be
+        claimed) and `now`.
 
         Reads a few index entries for each lane, however long the lanes are.
         """
 
-    # --- writing ----------------------------------------------------------------------------------------------------------
+    # --- writing ------------------------------------------------------------------------------------------------------
 
     def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
-        Insert a row unless its key is taken. Returns whether it was written. Waits for an open transaction that inserted the same key.
+        Insert a row unless its key is taken. Returns whether it was written. Waits for an open transaction that
+        inserted the same key.
         """
-        # inline: without it SQLAlchemy asks for the key back. Without preserve_rowcount a closed cursor may have forgotten the count.
+        # inline: without it SQLAlchemy asks for the key back. Without preserve_rowcount a closed cursor may have
+        # forgotten the count.
         statement: sa.Insert = self.insert(table).values(dict(values)).on_conflict_do_nothing().inline()
         return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
 
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
+        self,
+        connection: sa.Connection,
+        table: sa.Table,
+        rows: Sequence[Mapping[str, Any]],
+        *,
+        update: tuple[str, ...] = (),
     ) -> None:
         """
-        Insert those of the rows whose keys are not there. Waits for open transactions that have inserted the same keys, so let all callers
-        order their rows by key.
+        Insert those of the rows whose keys are not there.
+
+        Waits for open transactions that have inserted the same keys, so let all callers order their rows by key.
 
         Args:
             update: the columns to change where the key is there.
@@ -483,7 +524,11 @@ class Database(ABC):
         self._insert_rows(connection, table, rows, update)
 
     def _insert_rows(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], update: tuple[str, ...] | None
+        self,
+        connection: sa.Connection,
+        table: sa.Table,
+        rows: Sequence[Mapping[str, Any]],
+        update: tuple[str, ...] | None,
     ) -> None:
         """
         Insert rows with one statement, in their order. With `update=None` a conflict is an error.
@@ -492,7 +537,8 @@ class Database(ABC):
 
         def build() -> sa.Insert:
             source = sa.select(json_rows({name: table.c[name].type for name in names}))
-            insert = self.insert(table).from_select(names, source.where(sa.true()))  # or SQLite takes ON CONFLICT for a join's ON
+            # Without a WHERE, SQLite parses ON CONFLICT as the ON of a join.
+            insert = self.insert(table).from_select(names, source.where(sa.true()))
             return insert if update is None else on_conflict(insert, update)
 
         listed = rows_as_json(connection.dialect, table, {name: [row[name] for row in rows] for name in names})
@@ -506,7 +552,9 @@ class Database(ABC):
 
     def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
         """
-        A shortcut of `insert_if_absent` for many rows with nothing but a key. Returns those that it has written: none, if there is none.
+        A shortcut of `insert_if_absent` for many rows with nothing but a key.
+
+        Returns the keys that it has inserted. A database without such a shortcut inserts nothing.
         """
         return set()
 
@@ -540,7 +588,8 @@ class Database(ABC):
         Let new rows have higher ids than `id`, and than `last`, the highest that the table has had.
         """
         if id > last:  # a row that is deleted again needs no ALTER privilege
-            blank = {c.name: EARLIEST if isinstance(c.type, Instant) else c.type.python_type() for c in table.c if not c.nullable}
+            required = [column for column in table.c if not column.nullable]
+            blank = {c.name: EARLIEST if isinstance(c.type, Instant) else c.type.python_type() for c in required}
             connection.execute(sa.insert(table).values(blank | {"id": id}))
             connection.execute(sa.delete(table).where(table.c.id == id))
 
@@ -557,14 +606,19 @@ def find_lanes_by_recursion(
     """
     Hop from the last lane to the one before it, an index seek each, in every queue or in the whole index.
 
-    The recursion never joins the table: PostgreSQL would read a whole backlog for each hop if it had last counted an empty table.
+    The recursion never joins the table: PostgreSQL would read a whole backlog for each hop if it had last counted an
+    empty table.
 
     Args:
         jobs: the table, quoted.
         now, next_at: the clock, and how `available_at` is read.
-        seeks_rows: the server finds `(queue, priority) < (…)` in the index. Otherwise it would read the rest of the queue for it.
+        seeks_rows: the server finds `(queue, priority) < (…)` in the index. Otherwise it would read the rest of the
+            queue for it.
     """
-    same_queue = f"FROM {jobs} AS job WHERE job.queue = lane.queue AND job.priority < lane.priority ORDER BY job.priority DESC LIMIT 1"
+    same_queue = (
+        f"FROM {jobs} AS job WHERE job.queue = lane.queue AND job.priority < lane.priority"
+        " ORDER BY job.priority DESC LIMIT 1"
+    )
     if queues:
         last = f"FROM {jobs} WHERE queue = :queue_%d ORDER BY priority DESC LIMIT 1"
         seeds = " UNION ALL ".join(f"SELECT :queue_{n}, (SELECT priority {last % n})" for n in range(len(queues)))
@@ -573,7 +627,10 @@ def find_lanes_by_recursion(
         last = f"FROM {jobs} ORDER BY queue DESC, priority DESC LIMIT 1"
         seeds = f"SELECT (SELECT queue {last}), (SELECT priority {last})"
         before = f"FROM {jobs} AS job WHERE job.queue < lane.queue ORDER BY job.queue DESC, job.priority DESC LIMIT 1"
-        step = ", ".join(f"COALESCE((SELECT job.{name} {same_queue}), (SELECT job.{name} {before}))" for name in ("queue", "priority"))
+        step = ", ".join(
+            f"COALESCE((SELECT job.{name} {same_queue}), (SELECT job.{name} {before}))"
+            for name in ("queue", "priority")
+        )
     else:
         # Admits the partial index. PostgreSQL 17 would drop a plain IS NOT NULL, as the column has no NULLs.
         any_queue = "length(job.queue) >= 0"

@@ -12,7 +12,9 @@ from .base import table_name
 
 __all__ = ["find_managed_tables", "find_missing_identity", "find_unsafe_commits"]
 
-AT_RISK = "a crash of Citus can lose a job whose transaction has committed, or repeat the writes of a transactional handler"
+AT_RISK = (
+    "a crash of Citus can lose a job whose transaction has committed, or repeat the writes of a transactional handler"
+)
 MIGRATE = "run «sqlqueue migrate», also in an Alembic project"
 
 
@@ -25,7 +27,8 @@ def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str,
     query = """
         SELECT name FROM unnest(CAST(:tables AS text[])) AS name
         WHERE to_regclass(name) IN (SELECT logicalrelid FROM pg_dist_partition) ORDER BY name"""
-    names = connection.scalars(sa.text(query), {"tables": [table_name(connection, table) for table in tables.all]}).all()
+    all_names = [table_name(connection, table) for table in tables.all]
+    names = connection.scalars(sa.text(query), {"tables": all_names}).all()
     if not names:
         return None
     calls = ", ".join(f"undistribute_table('{name}')" for name in names)
@@ -37,29 +40,37 @@ def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str,
 
 def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    Jobs run, but are not atomic with writes to a data node.
+    Find a layout in which jobs run, but do not commit atomically with writes to a data node.
     """
     layout = find_layout(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     if layout is None or not layout.has_data_nodes:
         return None
     if not layout.is_coordinator:
-        return f"the tables are on a data node: {AT_RISK}", "create them on the coordinator, and move the jobs with «sqlqueue copy»"
+        fix = "create them on the coordinator, and move the jobs with «sqlqueue copy»"
+        return f"the tables are on a data node: {AT_RISK}", fix
     if not layout.knows_coordinator:
         fix = "run: SELECT citus_set_coordinator_host('its host', its port); then «sqlqueue migrate»"
-        return f"the coordinator is not in pg_dist_node, so the tables cannot take part in two-phase commits: {AT_RISK}", fix
+        problem = "the coordinator is not in pg_dist_node, so the tables cannot take part in two-phase commits"
+        return f"{problem}: {AT_RISK}", fix
     if not layout.is_protected:
         return f"the tables lack the triggers for two-phase commits: {AT_RISK}", MIGRATE
     if connection.scalar(sa.text("SELECT current_setting('citus.recover_2pc_interval')")) == "-1":
-        problem = "Citus does not recover two-phase commits: after a crash a job can run while the rows of its transaction stay invisible"
+        problem = (
+            "Citus does not recover two-phase commits: "
+            "after a crash a job can run while the rows of its transaction stay invisible"
+        )
         return problem, "reset citus.recover_2pc_interval"
     return None
 
 
 def find_missing_identity(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    Also without data nodes, as the triggers fire all the same.
+    Check that the triggers' table has a replica identity.
+
+    That matters without data nodes too, as the triggers still fire.
     """
     layout = find_layout(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     if layout is None or not (layout.is_protected and layout.lacks_identity):
         return None
-    return f"{tables.prefix}{NAME} has no replica identity: in a publication, such as one for all tables, it makes every push fail", MIGRATE
+    effect = "in a publication, such as one for all tables, it makes every push fail"
+    return f"{tables.prefix}{NAME} has no replica identity: {effect}", MIGRATE

@@ -1,7 +1,8 @@
 """
 Drops pooled connections to a server that is no longer the primary.
 
-Such connections stay open and answer pings, so a pool would keep them for ever. New connections lead to the new primary.
+Such connections stay open and answer pings, so a pool would keep them for ever. New connections lead to the new
+primary.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ def _disconnect_after_failover(context: ExceptionContext) -> None:
     connection = context.connection
     if connection is None or connection.get_execution_options().get("postgresql_readonly"):
         return
-    if (error := context.sqlalchemy_exception) is not None and is_failover(error):
+    error = context.sqlalchemy_exception
+    if error is not None and is_failover(error):
         context.is_disconnect = True
         if (transaction := connection.get_transaction()) is not None:
             _refusals.add(transaction)

@@ -23,10 +23,31 @@ from .base import CONNECT_TIMEOUT, Untranslatable, current_password
 
 __all__ = ["OF_OTHER_CLIENTS", "for_libpq", "query_for_libpq"]
 
-RENAMED = {"database": "dbname", "timeout": "connect_timeout", "ssl_context": "ssl", "startup_params": "server_settings"}
+RENAMED = {
+    "database": "dbname",
+    "timeout": "connect_timeout",
+    "ssl_context": "ssl",
+    "startup_params": "server_settings",
+}
 SHARED = (
-    *("host", "hostaddr", "port", "dbname", "user", "password", "passfile", "service", "options", "application_name", "connect_timeout"),
-    *("target_session_attrs", "krbsrvname", "gsslib", "gssencmode", "channel_binding", "require_auth", "requirepeer"),
+    "host",
+    "hostaddr",
+    "port",
+    "dbname",
+    "user",
+    "password",
+    "passfile",
+    "service",
+    "options",
+    "application_name",
+    "connect_timeout",
+    "target_session_attrs",
+    "krbsrvname",
+    "gsslib",
+    "gssencmode",
+    "channel_binding",
+    "require_auth",
+    "requirepeer",
 )
 """libpq's parameters that are kept from asyncpg and pg8000, beside those that begin with `ssl`."""
 PSYCOPG_ONLY = ("autocommit", "context", "row_factory", "cursor_factory", "connection_factory", "async", "async_")
@@ -50,7 +71,8 @@ def query_for_libpq(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
         options = _translate(driver, options)
     elif "ssl" in options:
         options.setdefault("sslmode", options.pop("ssl"))
-    if isinstance(mode := options.get("sslmode"), str):
+    mode = options.get("sslmode")
+    if isinstance(mode, str):
         mode = mode.lower().replace("_", "-")
         options["sslmode"] = SSL_MODES.get(mode, mode)
     if options.get("schema", "public") != "public":
@@ -65,7 +87,8 @@ def for_libpq(driver: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]
     """
     if driver not in ("asyncpg", "pg8000"):
         arguments = {name: value for name, value in given.items() if name not in PSYCOPG_ONLY}
-        yield {{"dsn": "conninfo", "database": "dbname"}.get(name, name): value for name, value in arguments.items()}
+        renamed = {"dsn": "conninfo", "database": "dbname"}
+        yield {renamed.get(name, name): value for name, value in arguments.items()}
         return
     arguments = _translate(driver, given)
     if given.get("servicefile") or given.get("sock"):
@@ -84,7 +107,9 @@ def for_libpq(driver: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]
             yield arguments | tls
         except Exception as error:
             if "requires a valid client certificate" in str(error):
-                raise Untranslatable("a client certificate cannot be read from an SSLContext, so name it in sslcert and sslkey") from error
+                raise Untranslatable(
+                    "a client certificate cannot be read from an SSLContext, so name it in sslcert and sslkey"
+                ) from error
             raise
 
 
@@ -95,11 +120,15 @@ def _translate(driver: str, given: Mapping[str, Any]) -> dict[str, Any]:
     given = {RENAMED.get(name, name): value for name, value in given.items() if value is not None}
     in_dsn = _parse_dsn(given["dsn"]) if "dsn" in given else {}
     arguments = {name: value for name, value in (in_dsn | given).items() if name in SHARED or name.startswith("ssl")}
-    settings = {name: value for name, value in in_dsn.items() if name not in arguments} | dict(given.get("server_settings", {}))
+    settings = {name: value for name, value in in_dsn.items() if name not in arguments}
+    settings.update(given.get("server_settings", {}))
     if "application_name" in settings:
         arguments["application_name"] = settings.pop("application_name")
-    if escaped := {name: re.sub(r"([\\\s])", r"\\\1", str(value)) for name, value in settings.items() if name != "jit"}:  # ours is off
-        arguments["options"] = " ".join([arguments.get("options", ""), *(f"-c {name}={value}" for name, value in escaped.items())]).strip()
+    settings.pop("jit", None)  # it is always off on the queue's connections
+    if settings:
+        escaped = {name: re.sub(r"([\\\s])", r"\\\1", str(value)) for name, value in settings.items()}
+        flags = [f"-c {name}={value}" for name, value in escaped.items()]
+        arguments["options"] = " ".join([arguments.get("options", ""), *flags]).strip()
     if isinstance(arguments.get("connect_timeout"), float):
         arguments["connect_timeout"] = math.ceil(arguments["connect_timeout"])
     if "unix_sock" in given:
@@ -154,8 +183,8 @@ def _trusted(context: ssl.SSLContext, arguments: Mapping[str, Any]) -> list[byte
     """
     The certificates that a context trusts.
 
-    It lists those of a `capath` only after a handshake has used them, and never a pinned certificate that is not a CA's. A handshake with
-    the server reveals both.
+    It lists those of a `capath` only after a handshake has used them, and never a pinned certificate that is not a
+    CA's. A handshake with the server reveals both.
     """
     try:
         listed = context.get_ca_certs(binary_form=True)

@@ -1,7 +1,7 @@
 """
 MySQL and MariaDB, with InnoDB.
 
-InnoDB locks the rows that it reads, not only those that fit. So every statement here names the index that it has to go through.
+InnoDB locks the rows that it reads, not only those that match. So every statement here forces its index.
 """
 
 from __future__ import annotations
@@ -46,7 +46,8 @@ from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolati
 
 __all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
-# The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
+# The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group
+# Replication.
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
 HOPS = 50
@@ -72,12 +73,13 @@ class MySQL(Database):
         return nullcontext(for_pymysql(driver, given))
 
     def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
-        # PyMySQL's connect_timeout ends with the TCP handshake. Only read_timeout limits the wait for the server's greeting, and
-        # there is no public way to lift it afterwards.
+        # PyMySQL's connect_timeout ends with the TCP handshake. Only read_timeout limits the wait for the server's
+        # greeting, and there is no public way to lift it afterwards.
         connection = connect(*args, **arguments | {"read_timeout": arguments.get("connect_timeout") or CONNECT_TIMEOUT})
         connection._read_timeout = arguments.get("read_timeout")  # noqa: SLF001  # see above
         wants_tls = arguments.get("ssl") and not arguments.get("ssl_disabled") and not connection.unix_socket
-        if wants_tls and not isinstance(connection._sock, ssl.SSLSocket):  # noqa: SLF001  # older PyMySQL falls back silently
+        # Older versions of PyMySQL silently fall back to an unencrypted connection.
+        if wants_tls and not isinstance(connection._sock, ssl.SSLSocket):  # noqa: SLF001  # see above
             connection.close()
             raise connection.OperationalError(2026, "SSL is required, and the server does not offer it")
         return connection
@@ -90,10 +92,10 @@ class MySQL(Database):
     @contextmanager
     def writing(self, connection: sa.Connection) -> Iterator[None]:
         """
-        Let nothing more be sent before the caller rolls back, if the server has undone the whole transaction.
+        Invalidate the connection if the server has rolled back the whole transaction, so the caller must roll back too.
 
-        InnoDB does that at a deadlock, and goes on in a new transaction. A caller that catches the error could commit what came after
-        without what came before. A rollback to a savepoint would fail, too, and hide the deadlock.
+        InnoDB does that at a deadlock, and goes on in a new transaction. A caller that catches the error could commit
+        what came after without what came before. A rollback to a savepoint would fail, too, and hide the deadlock.
         """
         follow_failovers(connection.engine)
         try:
@@ -106,11 +108,12 @@ class MySQL(Database):
 
     def guard(self, connection: sa.Connection) -> None:
         """
-        As `writing`, for the handler's own statements: it would commit half of its work.
+        Like `writing`, for the handler's own statements. Otherwise the handler could commit half of its work.
         """
         super().guard(connection)
         listen_once(connection.dialect, "handle_error", _leave_if_undone)
-        connection.info[GUARDED] = weakref.ref(connection)  # this Connection, not the next one that gets the driver's from the pool
+        # Guard only this Connection, not the next one that gets the same DBAPI connection from the pool.
+        connection.info[GUARDED] = weakref.ref(connection)
 
     @contextmanager
     def without_waiting(self, connection: sa.Connection) -> Iterator[None]:
@@ -119,7 +122,8 @@ class MySQL(Database):
         """
         theirs = int(connection.exec_driver_sql("SELECT @@innodb_lock_wait_timeout").scalar_one())
         connection.exec_driver_sql("SET SESSION innodb_lock_wait_timeout = 1")
-        (info := connection.info)[NOWAIT] = True
+        info = connection.info
+        info[NOWAIT] = True
         try:
             yield
         finally:
@@ -129,28 +133,38 @@ class MySQL(Database):
 
     def version_problem(self, dialect: sa.Dialect) -> str | None:
         """
-        Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
+        MariaDB has JSON_TABLE since 10.6. Before 8.0.21, MySQL's JSON_TABLE turns a JSON null into the text `null`.
         """
-        title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
+        is_mariadb = getattr(dialect, "is_mariadb", False)
+        title = "MariaDB" if is_mariadb else "MySQL"
+        oldest = (10, 6) if is_mariadb else (8, 0, 21)
         version = (dialect.server_version_info or oldest)[:3]
         if version >= oldest:
             return None
-        return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"
+        needed = ".".join(map(str, oldest))
+        found = ".".join(map(str, version))
+        return f"sqlqueue needs {title} {needed} or newer, and this is {found}"
 
     def index_hint(self, index: str) -> str:
         return f" FORCE INDEX (`{index}`)"
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(
+        self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False
+    ) -> tuple[Query, sa.FromClause]:
         query, listed = super().joined_by_id(table, types)
-        return by_primary_key(query.prefix_with("STRAIGHT_JOIN"), table), listed  # InnoDB would lock any other row that it reads
+        # InnoDB would lock any other row that it reads.
+        return by_primary_key(query.prefix_with("STRAIGHT_JOIN"), table), listed
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
-        The ids are joined as a table. With IN the server reads all of a small table, and so locks or waits for every row.
+        The ids are joined as a table.
+
+        With IN the server reads all of a small table, and so locks or waits for every row.
         """
         (key,) = table.primary_key.columns
         ids = sa.bindparam("ids", type_=_JSONList())
-        wanted = _json_table(ids, sa.literal_column(_type_of(key))).table_valued(sa.column("id", key.type)).alias("wanted")
+        listed = _json_table(ids, sa.literal_column(_type_of(key)))
+        wanted = listed.table_valued(sa.column("id", key.type)).alias("wanted")
         query = by_primary_key(query.prefix_with("STRAIGHT_JOIN").select_from(wanted).where(key == wanted.c.id), table)
         return query.with_for_update(skip_locked=not wait, of=table)
 
@@ -159,7 +173,8 @@ class MySQL(Database):
         quote = mysql.dialect().identifier_preparer
         wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
         found = f"<{table.fullname}> AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
-        return _TextOnTable(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}", table).bindparams(sa.bindparam("ids", type_=_JSONList()))
+        statement = _TextOnTable(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}", table)
+        return statement.bindparams(sa.bindparam("ids", type_=_JSONList()))
 
     @contextmanager
     def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
@@ -167,7 +182,8 @@ class MySQL(Database):
             yield
             return
         is_mariadb = getattr(connection.dialect, "is_mariadb", False)
-        name, value = ("max_statement_time", milliseconds / 1000) if is_mariadb else ("max_execution_time", milliseconds)
+        name = "max_statement_time" if is_mariadb else "max_execution_time"
+        value = milliseconds / 1000 if is_mariadb else milliseconds
         before = connection.exec_driver_sql(f"SELECT @@SESSION.{name}").scalar_one()
         connection.exec_driver_sql(f"SET SESSION {name} = {value}")
         try:
@@ -182,7 +198,8 @@ class MySQL(Database):
 
     def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
         # The session's value is the account's own limit, if it has one.
-        return {name: connection.exec_driver_sql(f"SELECT @@{name}").scalar() for name in ("max_connections", "max_user_connections")}
+        names = ("max_connections", "max_user_connections")
+        return {name: connection.exec_driver_sql(f"SELECT @@{name}").scalar() for name in names}
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         variable = "tx_isolation" if getattr(connection.dialect, "is_mariadb", False) else "transaction_isolation"
@@ -196,40 +213,55 @@ class MySQL(Database):
         there = "CONVERT_TZ(NOW(), @@session.time_zone, 'SYSTEM')"  # the view has the server's own time zone
         with suppress(DBAPIError):  # it needs the privilege PROCESS
             for thread, minutes in connection.exec_driver_sql(
-                f"SELECT trx_mysql_thread_id, TIMESTAMPDIFF(MINUTE, trx_started, {there}) FROM information_schema.innodb_trx"
-                f" WHERE trx_started < {there} - INTERVAL 1 MINUTE"
+                f"SELECT trx_mysql_thread_id, TIMESTAMPDIFF(MINUTE, trx_started, {there})"
+                f" FROM information_schema.innodb_trx WHERE trx_started < {there} - INTERVAL 1 MINUTE"
             ):
-                yield f"a transaction has been open for {minutes} min: old rows cannot be removed", f"end it: KILL {thread}"
+                yield (
+                    f"a transaction has been open for {minutes} min: old rows cannot be removed",
+                    f"end it: KILL {thread}",
+                )
 
-    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+    def find_fair_keys(
+        self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int
+    ) -> Sequence[Any]:
         statement = f"""
-            SELECT fair_key, CAST(MIN(available_at) AS CHAR) FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`)
+            SELECT fair_key, CAST(MIN(available_at) AS CHAR)
+            FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`)
             WHERE fair_key > :after AND fair_key < :before AND available_at <= UTC_TIMESTAMP(6)
             GROUP BY fair_key ORDER BY fair_key LIMIT :limit"""
         return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
 
     def lock_fair_shares(
-        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        lane: tuple[str, int],
+        shares: Sequence[FairShare],
+        skip: Sequence[int],
     ) -> Sequence[Any]:
+        jobs = table_name(connection, tables.jobs)
         branch = (
-            f"(SELECT id, %s FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
+            f"(SELECT id, %s FROM {jobs} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
             f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
             " ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
         )
-        values = tuple(value for key, first, count in shares for value in (key, key, self.stored_timestamp(first), *lane, count))
-        return connection.exec_driver_sql(" UNION ALL ".join([branch] * len(shares)), values).all()
+        values: list[Any] = []
+        for key, first, count in shares:
+            values += [key, key, self.stored_timestamp(first), *lane, count]
+        return connection.exec_driver_sql(" UNION ALL ".join([branch] * len(shares)), tuple(values)).all()
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         """
         One index seek for each lane, each in a statement of its own. A recursion would take seconds here.
 
-        If there are very many lanes, one statement finds all. It jumps from group to group in the index, but MariaDB does so only while
-        the table's statistics are true.
+        If there are very many lanes, one statement finds all. It jumps from group to group in the index, but MariaDB
+        does so only while the table's statistics are true.
         """
         jobs = table_name(connection, tables.jobs)
         source = f"FROM {jobs} AS job FORCE INDEX (`{tables.ready_index}`)"
         columns = (
-            "RTRIM(job.queue) AS queue, job.priority, CAST(job.available_at AS CHAR) AS next_at, CAST(UTC_TIMESTAMP(6) AS CHAR) AS now"
+            "RTRIM(job.queue) AS queue, job.priority, "
+            "CAST(job.available_at AS CHAR) AS next_at, CAST(UTC_TIMESTAMP(6) AS CHAR) AS now"
         )
 
         def first(where: str, order: str = "job.priority, job.available_at") -> str:
@@ -252,13 +284,15 @@ class MySQL(Database):
                 if len(found) > HOPS:
                     named = f"WHERE job.queue IN ({', '.join(f':{name}' for name in names)})" if names else ""
                     grouped = columns.replace("job.available_at", "MIN(job.available_at)")
-                    return connection.execute(text(f"SELECT {grouped} {source} {named} GROUP BY job.queue, job.priority"), names).all()
+                    all_lanes = f"SELECT {grouped} {source} {named} GROUP BY job.queue, job.priority"
+                    return connection.execute(text(all_lanes), names).all()
         return found
 
     def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
-        A plain INSERT and its error 1062: the error undoes only its own statement, and locks only the row in question. INSERT IGNORE would
-        swallow other errors, and ON DUPLICATE KEY UPDATE reports one row either way.
+        A plain INSERT and its error 1062: the error undoes only its own statement, and locks only the row in question.
+
+        INSERT IGNORE would swallow other errors, and ON DUPLICATE KEY UPDATE reports one row either way.
         """
         _try_lock(connection, table, values, shared=True)
         try:
@@ -270,7 +304,12 @@ class MySQL(Database):
         return True
 
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
+        self,
+        connection: sa.Connection,
+        table: sa.Table,
+        rows: Sequence[Mapping[str, Any]],
+        *,
+        update: tuple[str, ...] = (),
     ) -> None:
         """
         It also locks the rows that are there: the caller is going to do that in any case.
@@ -289,8 +328,12 @@ class MySQL(Database):
     def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
         if not getattr(connection.dialect, "is_mariadb", False):
             connection.exec_driver_sql("SET information_schema_stats_expiry = 0")  # or the answer can be a day old
-        query = "SELECT auto_increment FROM information_schema.tables WHERE table_schema = COALESCE(:db, DATABASE()) AND table_name = :name"
-        return int(connection.scalar(sa.text(query), {"db": connection.schema_for_object(table), "name": table.name}) or 1) - 1
+        query = sa.text(
+            "SELECT auto_increment FROM information_schema.tables"
+            " WHERE table_schema = COALESCE(:db, DATABASE()) AND table_name = :name"
+        )
+        next_id = connection.scalar(query, {"db": connection.schema_for_object(table), "name": table.name})
+        return int(next_id or 1) - 1
 
     def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str:
         return f"ALTER TABLE {table_name(connection, table)} AUTO_INCREMENT = {used + 1}"
@@ -301,9 +344,10 @@ class MySQL(Database):
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
-        Lock the row alone, and always return False: the caller reads it in any case.
+        Lock the row exclusively, and always return False: the caller reads it in any case.
 
-        The error 1062 leaves a shared lock. Two transactions that have one, and both want to change the row, are a deadlock.
+        The error 1062 leaves a shared lock. Two transactions that have one, and both want to change the row, are a
+        deadlock.
         """
         (key,) = table.primary_key.columns
         _try_lock(connection, table, values, shared=False)
@@ -320,22 +364,21 @@ def _try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, A
 
 def by_primary_key(query: Query, table: sa.Table) -> Query:
     """
-    Let InnoDB go through the primary key, and no other index. Other databases do not see it.
+    Force InnoDB to use the primary key. Other databases get no hint.
     """
     return _hinted(query, table, "FORCE INDEX (PRIMARY)")
 
 
 def by_ready_index(query: Query, tables: Tables) -> Query:
     """
-    Let InnoDB go through the index of due jobs: to sort, it would lock every row that it reads. Other databases do not see it.
+    Force InnoDB to use the index of ready jobs. If it had to sort, it would lock every row that it reads.
     """
     return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.ready_index}`)")
 
 
 def by_ordered_index(query: Query, tables: Tables) -> Query:
     """
-    Let InnoDB go through the index of jobs that run in order. To find the first one it might read the whole table. Other databases do not
-    see it.
+    Force InnoDB to use the index of order keys. Otherwise it might read the whole table to find a key's first job.
     """
     return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.ordered_index}`)")
 
@@ -355,11 +398,12 @@ def _set_up(connection: Any, record: Any) -> None:
     # An application may connect with a smaller character set, and error messages hold any character.
     if getattr(connection, "charset", "utf8mb4") != "utf8mb4":
         connection.set_character_set("utf8mb4")
-    # An application in a laxer mode may have written a date of zeros, and its row must not be refused by the failed table.
+    # An application in a laxer mode may have written a date of zeros, and its row must not be refused by the failed
+    # table.
     mode = "REPLACE(REPLACE(REPLACE(@@sql_mode, 'NO_ZERO_DATE', ''), 'NO_ZERO_IN_DATE', ''), 'TRADITIONAL', '')"
     waits = f"SESSION innodb_lock_wait_timeout = {LOCK_WAIT}, SESSION lock_wait_timeout = {LOCK_WAIT}"
-    # MySQL makes no difference between a connection that is silent in a transaction and one that rests in the pool. So the pool hands out
-    # none that has rested for nearly as long.
+    # MySQL has one timeout for connections that are idle in a transaction and idle in the pool. So the pool hands out
+    # no connection that has been idle for nearly as long.
     idle = "idle_transaction_timeout" if "MariaDB" in connection.get_server_info() else "wait_timeout"
     silence = f"SESSION {idle} = {SILENCE}, SESSION net_write_timeout = {SILENCE}"
     with connection.cursor() as cursor:
@@ -455,7 +499,9 @@ class _JSONList(TypeDecorator[Sequence[Any]]):
 
 
 def _type_of(key: sa.Column[Any]) -> str:
-    return "BIGINT" if isinstance(key.type, sa.BigInteger) else f"VARCHAR({key.type.length}) CHARACTER SET ascii COLLATE ascii_bin"  # type: ignore[attr-defined]
+    if isinstance(key.type, sa.BigInteger):
+        return "BIGINT"
+    return f"VARCHAR({key.type.length}) CHARACTER SET ascii COLLATE ascii_bin"  # type: ignore[attr-defined]
 
 
 # NOW() and CURRENT_TIMESTAMP follow the session's time zone.

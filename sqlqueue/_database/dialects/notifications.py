@@ -30,7 +30,8 @@ LONGEST_CHANNEL = 63  # bytes
 
 def wake_row_of(tables: Tables) -> sa.ColumnElement[Any]:
     """
-    For RETURNING of an INSERT or UPDATE of a job: notifies `channel` at the commit, if a worker sleeps that watches the job's queue.
+    For RETURNING of an INSERT or UPDATE of a job: notifies `channel` at the commit, if a worker sleeps that watches the
+    job's queue.
     """
     lane = sa.func.concat(_QUEUE, _constant("' '"), sa.column("priority"))
     return sa.case((_sleeper(tables), _notification(lane))).label("woken")
@@ -40,12 +41,13 @@ def wake_sleepers(tables: Tables) -> sa.ScalarSelect[int]:
     """
     Notifies `channel` at the commit of each queue in the array `queues` that a sleeping worker watches.
     """
-    pushed = sa.select(sa.func.unnest(sa.bindparam("queues", type_=sa.ARRAY(sa.Text()))).label(_QUEUE.name)).subquery("pushed")
+    queues = sa.bindparam("queues", type_=sa.ARRAY(sa.Text()))
+    pushed = sa.select(sa.func.unnest(queues).label(_QUEUE.name)).subquery("pushed")
     return sa.select(sa.func.count(_notification(_QUEUE))).select_from(pushed).where(_sleeper(tables)).scalar_subquery()
 
 
 _QUEUE: sa.ColumnClause[str] = sa.column("queue", sa.Text())
-"""Of the row around it: SQLAlchemy knows no correlation to the table of an INSERT."""
+"""The column of the enclosing statement. SQLAlchemy cannot correlate a subquery to the table of an INSERT."""
 
 
 def _notification(what: sa.ColumnElement[str]) -> sa.ColumnElement[Any]:
@@ -63,7 +65,7 @@ def _sleeper(tables: Tables) -> sa.Exists:
 
 def _constant(sql: str) -> sa.ColumnElement[Any]:
     """
-    Not a parameter: each costs time at both ends.
+    A literal in the SQL text. Each bound parameter would cost time in the client and in the server.
     """
     return sa.literal_column(sql)
 
@@ -81,7 +83,9 @@ def channel_of(connection: sa.Connection, tables: Tables) -> str:
     """
     schema = connection.schema_for_object(tables.jobs)
     name = f"{schema}.{tables.jobs.name}" if schema else tables.jobs.name
-    return name if len(name.encode()) <= LONGEST_CHANNEL else f"sqlqueue_{hashlib.sha256(name.encode()).hexdigest()[:40]}"
+    if len(name.encode()) <= LONGEST_CHANNEL:
+        return name
+    return f"sqlqueue_{hashlib.sha256(name.encode()).hexdigest()[:40]}"
 
 
 class NotificationListener:
@@ -90,7 +94,12 @@ class NotificationListener:
     """
 
     def __init__(
-        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, set_up: Callable[[sa.Connection], None]
+        self,
+        engine: Engine,
+        tables: Tables,
+        queues: Iterable[str],
+        wakeup: socket.socket,
+        set_up: Callable[[sa.Connection], None],
     ) -> None:
         self._queues = frozenset(queues)
         self._wakeup = wakeup
@@ -104,9 +113,11 @@ class NotificationListener:
         try:
             self.connection.detach()  # it stays open for long, and the pool may have no other one
             set_up(self.connection)
-            self._driver.add_notify_handler(lambda note: self._hear(note.payload))  # what arrives while a statement runs
+            # The handler gets the notifications that arrive while a statement runs.
+            self._driver.add_notify_handler(lambda note: self._hear(note.payload))
             self._driver.prepare_threshold = 0  # the few statements on this connection are sent again and again
-            self.connection.exec_driver_sql("SET plan_cache_mode = force_generic_plan")  # planning would add to each wakeup
+            # Planning would add to each wakeup.
+            self.connection.exec_driver_sql("SET plan_cache_mode = force_generic_plan")
             channel = engine.dialect.identifier_preparer.quote_identifier(channel_of(self.connection, tables))
             self.connection.exec_driver_sql(f"LISTEN {channel}")
             self._selector.register(self._driver.fileno(), selectors.EVENT_READ)

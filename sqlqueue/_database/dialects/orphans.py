@@ -1,8 +1,10 @@
 """
-Ends the transaction of a process that was killed. A server only notices that its client is gone when the running statement has ended.
+Ends the transaction of a process that was killed.
 
-The process marks its transaction on the server. Only a session that still has that mark is ended, never one that is known by its number:
-a pooler may have given that to another client.
+A server only notices that its client is gone when the running statement has ended.
+
+The process marks its transaction on the server. Only a session that still has that mark is ended, never one that is
+known by its number: a pooler may have given that to another client.
 """
 
 from __future__ import annotations
@@ -16,25 +18,29 @@ from .. import database_of
 __all__ = ["NOT_SUPPORTED", "end_marked", "kill", "mark", "unmark"]
 
 MARKED = "sqlqueue_marked"
-NOT_SUPPORTED, UNKNOWN_THREAD = 1235, 1094  # the first: GET_LOCK, by some versions of Galera
+# MySQL's error numbers.
+NOT_SUPPORTED = 1235  # some versions of Galera raise it for GET_LOCK
+UNKNOWN_THREAD = 1094
 
 
 def mark(connection: sa.Connection, lease: tuple[int, str]) -> None:
     """
-    Mark the transaction as that of a job's run. It takes no snapshot, so the handler can still choose its isolation level.
+    Mark the transaction as that of a job's run.
+
+    It takes no snapshot, so the handler can still choose its isolation level.
     """
     if connection.dialect.name == "postgresql":
         with database_of(connection.dialect).writing(connection):
             connection.exec_driver_sql(f"SET LOCAL application_name = '{_name(lease)}'")
     elif connection.dialect.name != "sqlite":
         unmark(connection)
-        if _unless(NOT_SUPPORTED, connection, f"DO GET_LOCK('{_name(lease)}', 0)"):
+        if _try_execute(NOT_SUPPORTED, connection, f"DO GET_LOCK('{_name(lease)}', 0)"):
             connection.info[MARKED] = _name(lease)
 
 
 def unmark(connection: sa.Connection) -> None:
     """
-    On MySQL the mark is a lock of the session, which outlasts the transaction.
+    Remove the mark. On MySQL it is a lock of the session, which outlasts the transaction.
     """
     if (name := connection.info.pop(MARKED, None)) is not None:
         connection.exec_driver_sql(f"DO RELEASE_LOCK('{name}')")
@@ -42,16 +48,20 @@ def unmark(connection: sa.Connection) -> None:
 
 def end_marked(connection: sa.Connection, lease: tuple[int, str]) -> None:
     if connection.dialect.name == "postgresql":
-        connection.exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{_name(lease)}'")
-    elif connection.dialect.name != "sqlite" and (thread := connection.scalar(sa.select(sa.func.is_used_lock(_name(lease))))):
-        kill(connection, thread)
+        connection.exec_driver_sql(
+            f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{_name(lease)}'"
+        )
+    elif connection.dialect.name != "sqlite":
+        thread = connection.scalar(sa.select(sa.func.is_used_lock(_name(lease))))
+        if thread:
+            kill(connection, thread)
 
 
 def kill(connection: sa.Connection, thread: int) -> None:
     """
     End a session on MySQL, unless it is gone already.
     """
-    _unless(UNKNOWN_THREAD, connection, f"KILL {thread:d}")
+    _try_execute(UNKNOWN_THREAD, connection, f"KILL {thread:d}")
 
 
 def _name(lease: tuple[int, str]) -> str:
@@ -59,7 +69,10 @@ def _name(lease: tuple[int, str]) -> str:
     return f"sqlqueue job {id:d} {hashlib.sha256(token.encode()).hexdigest()[:16]}"
 
 
-def _unless(code: int, connection: sa.Connection, statement: str) -> bool:
+def _try_execute(code: int, connection: sa.Connection, statement: str) -> bool:
+    """
+    Execute a statement. Returns False if it fails with this MySQL error number.
+    """
     try:
         connection.exec_driver_sql(statement)
     except sa.exc.DBAPIError as error:

@@ -44,26 +44,43 @@ from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
 
-__all__ = ["AMONG_IDS", "BY_CTID", "CTID", "PostgreSQL", "id_array", "insert_key", "prepare_nothing_behind_a_pooler", "readable"]
+__all__ = [
+    "AMONG_IDS",
+    "BY_CTID",
+    "CTID",
+    "PostgreSQL",
+    "id_array",
+    "insert_key",
+    "prepare_nothing_behind_a_pooler",
+    "readable",
+]
 
 SETTINGS = {
     "lock_timeout": f"{LOCK_WAIT}s",
     "idle_in_transaction_session_timeout": f"{SILENCE}s",
     # That does not cover a session whose client vanishes in the middle of a message, or outside a transaction.
-    **{"tcp_user_timeout": f"{SILENCE}s", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "4"},
-    # In another time zone a timestamp far away can lie beyond the years that Python has. The driver reads dates in ISO style only.
+    "tcp_user_timeout": f"{SILENCE}s",
+    "tcp_keepalives_idle": "10",
+    "tcp_keepalives_interval": "5",
+    "tcp_keepalives_count": "4",
+    # In another time zone a timestamp far away can lie beyond the years that Python has. The driver reads dates in ISO
+    # style only.
     "TimeZone": "UTC",
     "DateStyle": "ISO",
     "client_encoding": "UTF8",
-    # A plan is made for the table as it is at the time, and kept. The one of a worker that has waited at an empty table would read a
-    # whole backlog for each claim until the next ANALYZE. So: nothing but indexes, row by row.
-    **{f"enable_{way}": "off" for way in ("bitmapscan", "seqscan", "hashjoin", "mergejoin")},
+    # Plans are cached. One that was made while the table was empty would read the whole backlog for each claim until
+    # the next ANALYZE. So allow only index scans and nested loops.
+    "enable_bitmapscan": "off",
+    "enable_seqscan": "off",
+    "enable_hashjoin": "off",
+    "enable_mergejoin": "off",
     "jit": "off",
     "default_transaction_isolation": "read committed",  # autocommit has no BEGIN to say so
 }
 POOLED = "sqlqueue_pooled"
-OLD_SNAPSHOT = 10_000  # transactions since
-# The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
+OLD_SNAPSHOT = 10_000  # its age in transactions
+# The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which
+# doubles its time.
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
 # A ctid finds a row without an index. Each UPDATE changes it, and another row may then get the old one.
 CTID = "CAST(ctid AS text)"
@@ -83,7 +100,9 @@ class PostgreSQL(Database):
     walks_dead_rows = True
     builds_indexes_concurrently = True
     listener_session_query = "SELECT pg_backend_pid()"
-    pooler_advice = "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000"
+    pooler_advice = (
+        "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000"
+    )
     grant_advice = "grant it pg_read_all_stats and pg_signal_backend, and access to pg_stat_activity and pg_locks"
     tls_example = "sslmode=verify-full&sslrootcert=/path/to/ca.pem"
     translated_query = staticmethod(query_for_libpq)
@@ -100,12 +119,17 @@ class PostgreSQL(Database):
         event.listen(engine, "begin", _set_up_transaction)
 
     def use_autocommit(self, connection: sa.Connection) -> None:
-        # Behind a pooler the settings come with each transaction. A checkout listener of the application may have begun one.
+        # Behind a pooler the settings come with each transaction. A checkout listener of the application may have begun
+        # one.
         if not (connection.info.get(POOLED) or driver_connection(connection).info.transaction_status):
             connection.execution_options(isolation_level="AUTOCOMMIT")
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
-        return NotificationListener(engine, tables, queues, wakeup, lambda connection: _set_up_listener(connection, force))
+    def listen(
+        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+    ) -> Listener | None:
+        return NotificationListener(
+            engine, tables, queues, wakeup, lambda connection: _set_up_listener(connection, force)
+        )
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
@@ -113,7 +137,8 @@ class PostgreSQL(Database):
         """
         follow_failovers(connection.engine)
         options = connection.get_execution_options()
-        return _without_streaming(connection) if options.get("stream_results") or options.get("yield_per") else nullcontext()
+        is_streaming = options.get("stream_results") or options.get("yield_per")
+        return _without_streaming(connection) if is_streaming else nullcontext()
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         return self._isolation_level(connection) not in ("read committed", "read uncommitted")
@@ -123,7 +148,9 @@ class PostgreSQL(Database):
 
     def avoiding_scans(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
-        The planner scans a short queue. At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
+        The planner scans a short queue.
+
+        At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
         """
         # Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
         return self._with(connection, "seq_page_cost", "100") if self.remembers_reads(connection) else nullcontext()
@@ -144,7 +171,7 @@ class PostgreSQL(Database):
 
     def _isolation_level(self, connection: sa.Connection) -> str:
         """
-        Asked once for each connection and level that the driver knows of.
+        The transaction's isolation level. It is queried once for each connection and level that the driver knows of.
         """
         pooled = connection.connection
         level = getattr(pooled.dbapi_connection, "isolation_level", None)  # for asyncpg only the adapter knows it
@@ -160,9 +187,9 @@ class PostgreSQL(Database):
         """
         A comment that changes every 5 seconds.
 
-        psycopg prepares what is sent often, and PostgreSQL keeps the plan. One that was made for an almost empty table reads a whole
-        backlog for each job until the next ANALYZE. A statement with another text is planned anew. That plan scans the table, so no
-        index of version 3 prevents it.
+        psycopg prepares what is sent often, and PostgreSQL keeps the plan. One that was made for an almost empty table
+        reads a whole backlog for each job until the next ANALYZE. A statement with another text is planned anew. That
+        plan scans the table, so no index of version 3 prevents it.
         """
         return f"/* {time.monotonic() // 5:.0f} */ "
 
@@ -177,25 +204,34 @@ class PostgreSQL(Database):
         The text, with escapes for what is not ASCII if the database is not in UTF-8.
         """
         info = getattr(driver_connection(connection), "info", None)
-        encoding = info.parameter_status("server_encoding") if info else connection.exec_driver_sql("SELECT getdatabaseencoding()").scalar()
+        if info:
+            encoding = info.parameter_status("server_encoding")
+        else:
+            encoding = connection.exec_driver_sql("SELECT getdatabaseencoding()").scalar()
         return text if encoding in (None, "UTF8") else text.encode("ascii", "backslashreplace").decode()
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
         kind = sa.ARRAY(column.type)
-        ids = sa.bindparam("ids", type_=_IdArray()) if isinstance(column.type, sa.BigInteger) else sa.bindparam("ids", type_=kind)
+        bound_as: Any = _IdArray() if isinstance(column.type, sa.BigInteger) else kind
+        ids = sa.bindparam("ids", type_=bound_as)
         return column == sa.any_(sa.cast(sa.select(sa.cast(ids, kind)).scalar_subquery(), kind))  # see AMONG_IDS
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(
+        self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False
+    ) -> tuple[Query, sa.FromClause]:
         """
-        The table is read once, and each row looks up its id in a JSON object. With a real join the planner may read the table or the list
-        once for each row of the other.
+        The table is read once, and each row looks up its id in a JSON object.
+
+        With a real join the planner may read the table or the list once for each row of the other.
         """
         by_id = sa.text("(SELECT jsonb_object_agg(value ->> 0, value) FROM jsonb_array_elements(CAST(:rows AS jsonb)))")
-        lookup = sa.func.jsonb_extract_path(by_id.bindparams(sa.bindparam("rows", type_=sa.Text())), sa.cast(table.c.id, sa.Text()))
+        by_id = by_id.bindparams(sa.bindparam("rows", type_=sa.Text()))
+        lookup = sa.func.jsonb_extract_path(by_id, sa.cast(table.c.id, sa.Text()))
         # The OFFSET keeps PostgreSQL from repeating the lookup for each column.
         entry = sa.select(lookup.label("value")).correlate(table).offset(sa.literal_column("0")).lateral("entry")
         cells = (
-            sa.cast(sa.literal_column(f"entry.value ->> {index}"), kind).label(name) for index, (name, kind) in enumerate(types.items())
+            sa.cast(sa.literal_column(f"entry.value ->> {index}"), kind).label(name)
+            for index, (name, kind) in enumerate(types.items())
         )
         listed = sa.select(*cells).select_from(entry).lateral("listed")
         found = sa.text(BY_CTID) if by_ctid else self.among(table.c.id)
@@ -211,20 +247,23 @@ class PostgreSQL(Database):
         yield
 
     def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
-        # Superusers are exempt from the limits of roles and databases. The clients of a pooler share connections.
+        if connection.info.get(POOLED):  # the clients of a pooler share connections
+            return {}
+        # Superusers are exempt from the limits of roles and databases.
         query = """
             SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
                     - coalesce(current_setting('reserved_connections', true)::int, 0),
                 CASE WHEN NOT rolsuper THEN rolconnlimit END, CASE WHEN NOT rolsuper THEN datconnlimit END
             FROM pg_roles, pg_database WHERE rolname = session_user AND datname = current_database()"""
         names = "max_connections", "the role's CONNECTION LIMIT", "the database's CONNECTION LIMIT"
-        return {} if connection.info.get(POOLED) else dict(zip(names, connection.exec_driver_sql(query).one(), strict=True))
+        return dict(zip(names, connection.exec_driver_sql(query).one(), strict=True))
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
-        level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
-        if level == "serializable":
+        default_level = "SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'"
+        if connection.exec_driver_sql(default_level).scalar() == "serializable":
             yield (
-                "transactions are serializable by default, so pushes and transactional handlers often have to be repeated",
+                "transactions are serializable by default, "
+                "so pushes and transactional handlers often have to be repeated",
                 "set default_transaction_isolation to 'read committed', and choose the other level where you need it",
             )
         jobs = table_name(connection, tables.jobs)
@@ -232,31 +271,41 @@ class PostgreSQL(Database):
         query = sa.text(f"SELECT n_dead_tup FROM pg_stat_all_tables WHERE relid = to_regclass(:jobs) AND {many}")
         if dead := connection.execute(query, {"jobs": jobs}).scalar():
             yield f"{dead:,} dead rows slow down every claim", f"run: VACUUM {jobs}"
-        if connection.scalar(sa.text("SELECT reloptions IS NULL FROM pg_class WHERE oid = to_regclass(:jobs)"), {"jobs": jobs}):
-            yield "the jobs table lacks its fillfactor and autovacuum settings", f"run: ALTER TABLE {jobs} SET ({POSTGRESQL_STORAGE})"
+        lacks_options = sa.text("SELECT reloptions IS NULL FROM pg_class WHERE oid = to_regclass(:jobs)")
+        if connection.scalar(lacks_options, {"jobs": jobs}):
+            yield (
+                "the jobs table lacks its fillfactor and autovacuum settings",
+                f"run: ALTER TABLE {jobs} SET ({POSTGRESQL_STORAGE})",
+            )
         if has_v3(connection, tables):
             yield from _examine_lanes_index(connection, tables)
 
     def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
         long_ago = "now() - interval '1 minute'"
-        # A snapshot counts in this database, a write in any. Other users' times are hidden, but the age of their snapshots is not.
+        # A snapshot counts in this database, a write in any. Other users' times are hidden, but the age of their
+        # snapshots is not.
         for pid, minutes, age, program in connection.exec_driver_sql(
             f"""SELECT pid, EXTRACT(epoch FROM now() - xact_start)::int / 60, age, application_name
             FROM pg_stat_activity, GREATEST(age(backend_xmin), age(backend_xid)) AS age
             WHERE (backend_xid IS NOT NULL OR backend_xmin IS NOT NULL AND datname = current_database())
-                AND COALESCE(xact_start < {long_ago}, age > {OLD_SNAPSHOT}) AND leader_pid IS NULL AND usesysid IS NOT NULL
+                AND COALESCE(xact_start < {long_ago}, age > {OLD_SNAPSHOT})
+                AND leader_pid IS NULL AND usesysid IS NOT NULL
                 AND pid <> pg_backend_pid() AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
             ORDER BY age DESC"""
         ):
             since = f"while {age:,} others have written" if minutes is None else f"for {minutes} min"
+            subject = f"a transaction of {program}" if program else "a transaction"
             yield (
-                f"a transaction{f' of {program}' if program else ''} has been open {since}: vacuum cannot remove old rows",
+                f"{subject} has been open {since}: vacuum cannot remove old rows",
                 f"end it: SELECT pg_terminate_backend({pid})",
             )
         for (name,) in connection.exec_driver_sql(
             f"SELECT gid FROM pg_prepared_xacts WHERE database = current_database() AND prepared < {long_ago}"
         ):
-            yield f"the prepared transaction {name} is still open", f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'"
+            yield (
+                f"the prepared transaction {name} is still open",
+                f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'",
+            )
 
     def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
         statement = """
@@ -267,29 +316,41 @@ class PostgreSQL(Database):
         names = {"jobs": tables.jobs.name, "workers": tables.workers.name, "own": table_name(connection, tables.jobs)}
         return connection.scalars(text(statement), names).all()
 
-    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+    def find_fair_keys(
+        self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int
+    ) -> Sequence[Any]:
         statement = f"""
             WITH RECURSIVE hop (fair_key, first, number) AS (
                 SELECT CAST(:after AS text) COLLATE "C", CAST(NULL AS text), 0
                 UNION ALL
                 SELECT found.*, number + 1 FROM hop, LATERAL (
-                    SELECT CAST(job.fair_key AS text), CAST(available_at AS text) FROM {table_name(connection, tables.jobs)} AS job
-                    WHERE job.fair_key > hop.fair_key AND job.fair_key < :before AND job.available_at <= statement_timestamp()
+                    SELECT CAST(job.fair_key AS text), CAST(available_at AS text)
+                    FROM {table_name(connection, tables.jobs)} AS job
+                    WHERE job.fair_key > hop.fair_key AND job.fair_key < :before
+                        AND job.available_at <= statement_timestamp()
                     ORDER BY job.fair_key, job.available_at LIMIT 1
                 ) AS found WHERE number < :limit
             )
             SELECT fair_key, first FROM hop WHERE number > 0"""
-        return connection.execute(text(statement, "fair_key", "first"), {"after": after, "before": before, "limit": limit}).all()
+        values = {"after": after, "before": before, "limit": limit}
+        return connection.execute(text(statement, "fair_key", "first"), values).all()
 
     def lock_fair_shares(
-        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        lane: tuple[str, int],
+        shares: Sequence[FairShare],
+        skip: Sequence[int],
     ) -> Sequence[Any]:
         statement = f"""
-            SELECT due.id, share.key FROM json_to_recordset(CAST(:shares AS json)) AS share (key text, first timestamptz, count integer),
+            SELECT due.id, share.key
+            FROM json_to_recordset(CAST(:shares AS json)) AS share (key text, first timestamptz, count integer),
             LATERAL (
                 SELECT id FROM {table_name(connection, tables.jobs)}
                 WHERE fair_key = share.key AND available_at BETWEEN share.first AND statement_timestamp()
-                    AND COALESCE(queue, '') = :queue AND priority + 0 = :priority AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[]))
+                    AND COALESCE(queue, '') = :queue AND priority + 0 = :priority
+                    AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[]))
                 ORDER BY available_at, id LIMIT share.count FOR UPDATE SKIP LOCKED
             ) AS due"""
         listed = json.dumps([{"key": key, "first": first.isoformat(), "count": count} for key, first, count in shares])
@@ -297,11 +358,13 @@ class PostgreSQL(Database):
         return connection.execute(text(statement, "id", "key"), values).all()
 
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
-        # Every role may read these columns. Our own snapshot reaches back to the oldest open write, also a prepared one.
+        # Every role may read these columns. Our own snapshot reaches back to the oldest open write, also a prepared
+        # one.
         statement = """
             SELECT max(age(held)), CAST(CAST(pg_snapshot_xmax(pg_current_snapshot()) AS text) AS bigint) FROM (
                 SELECT backend_xmin AS held FROM pg_stat_activity
-                WHERE (datname = current_database() OR datname IS NULL) AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+                WHERE (datname = current_database() OR datname IS NULL)
+                    AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
                 UNION ALL SELECT xmin FROM pg_replication_slots
             ) AS snapshots"""
         age, following = connection.execute(text(statement)).one()
@@ -316,7 +379,8 @@ class PostgreSQL(Database):
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
-        return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=readable("first.available_at"))
+        next_at = readable("first.available_at")
+        return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=next_at)
 
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
         self._insert_rows(connection, table, rows, None)
@@ -324,7 +388,8 @@ class PostgreSQL(Database):
     def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
         (key,) = table.primary_key.columns
         source = sa.select(sa.func.unnest(sa.literal(list(keys), sa.ARRAY(sa.Text()))))
-        return set(connection.scalars(postgresql.insert(table).from_select([key], source).on_conflict_do_nothing().returning(key)))
+        insert = postgresql.insert(table).from_select([key], source).on_conflict_do_nothing()
+        return set(connection.scalars(insert.returning(key)))
 
     def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
         return int(connection.scalar(sa.select(sa.func.pg_sequence_last_value(_sequence(connection, table)))) or 0)
@@ -332,8 +397,10 @@ class PostgreSQL(Database):
     def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str | None:
         sequence = _sequence(connection, table)
         # A sequence that was just restarted shows no value until it is used.
-        if not self.id_counter(connection, table) and connection.execute(sa.select(sa.func.nextval(sequence))).scalar_one() >= used:
-            return None
+        if not self.id_counter(connection, table):
+            next_id = connection.execute(sa.select(sa.func.nextval(sequence))).scalar_one()
+            if next_id >= used:
+                return None
         return f"SELECT setval('{connection.scalar(sa.select(sequence))}', {used})"
 
     def raise_id_counter(self, connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
@@ -351,20 +418,28 @@ def _sequence(connection: sa.Connection, table: sa.Table) -> sa.ColumnElement[An
 
 def _examine_lanes_index(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
     """
-    Older workers need this index. It costs the others two writes for each job, can mislead the planner, and keeps the journal off.
+    Report the index of lanes if it is no longer needed, or is needed and missing.
+
+    Older workers need this index. It costs the others two writes for each job, can mislead the planner, and keeps the
+    journal off.
     """
     name = f"{tables.jobs.name}_lanes"
     index = table_name(connection, sa.Table(name, sa.MetaData(), schema=tables.jobs.schema))
     exists = serves_older_releases(connection, tables)
-    are_old = [version.startswith(("0.1.", "0.3.")) for version in connection.scalars(sa.select(tables.workers.c.version))]
+    versions = connection.scalars(sa.select(tables.workers.c.version))
+    are_old = [version.startswith(("0.1.", "0.3.")) for version in versions]
     if exists and are_old and not any(are_old):
         yield (
-            f"the index {name} serves only workers before 0.4, and while it exists, long transactions slow down order keys and limits",
+            f"the index {name} serves only workers before 0.4, "
+            "and while it exists, long transactions slow down order keys and limits",
             f"once all older workers and producers are permanently gone, run: DROP INDEX CONCURRENTLY {index}",
         )
     elif any(are_old) and not exists:
         target = f"{connection.dialect.identifier_preparer.quote(name)} ON {table_name(connection, tables.jobs)}"
-        yield "workers before 0.4 read the whole jobs table to find its queues", f"run: CREATE INDEX CONCURRENTLY {target} {LANES}"
+        yield (
+            "workers before 0.4 read the whole jobs table to find its queues",
+            f"run: CREATE INDEX CONCURRENTLY {target} {LANES}",
+        )
 
 
 @contextmanager
@@ -380,7 +455,7 @@ def _without_streaming(connection: sa.Connection) -> Iterator[None]:
 
 def id_array(ids: Iterable[int]) -> str:
     """
-    As a literal: psycopg takes a microsecond for each element of a list.
+    The ids as an array literal. Given a list, psycopg takes a microsecond for each element.
     """
     return f"{{{','.join(map(str, ids))}}}"
 
@@ -395,19 +470,22 @@ class _IdArray(sa.TypeDecorator[Iterable[int]]):
 
 def readable(timestamp: str) -> str:
     """
-    A timestamp, or the nearest that a datetime can hold: for `infinity` the driver would raise, and one such row would stop all readers.
+    A timestamp, or the nearest that a datetime can hold: for `infinity` the driver would raise, and one such row would
+    stop all readers.
     """
-    first, last = (f"TIMESTAMPTZ '{limit.isoformat()}'" for limit in (EARLIEST, LATEST))
+    first = f"TIMESTAMPTZ '{EARLIEST.isoformat()}'"
+    last = f"TIMESTAMPTZ '{LATEST.isoformat()}'"
     return f"CASE WHEN {timestamp} < {first} THEN {first} WHEN {timestamp} > {last} THEN {last} ELSE {timestamp} END"
 
 
-# --- settings of a connection ---------------------------------------------------------------------------------------------
+# --- settings of a connection -----------------------------------------------------------------------------------------
 
 
 def _set_up(connection: Any, record: Any) -> None:
     """
-    Send the settings once for each connection. A pooler may give each transaction to another session of the server: there they go with
-    each transaction.
+    Send the settings once for each connection.
+
+    A pooler may give each transaction to another session of the server: there they go with each transaction.
     """
     enable_keepalive(connection)
     prepare_nothing_behind_a_pooler(connection, record)
@@ -418,9 +496,10 @@ def _set_up(connection: Any, record: Any) -> None:
 
 def prepare_nothing_behind_a_pooler(connection: Any, record: Any) -> None:
     """
-    The next session may lack the prepared statement, or have another one under the same name.
+    Detect a pooler, and turn prepared statements off behind it.
 
-    A pooler makes up process ids: the one that answers is not the one of the login.
+    The next session may lack the prepared statement, or have another one under the same name. A pooler is recognized by
+    the process id that it makes up at login.
     """
     with closing(connection.cursor()) as cursor:
         cursor.execute("SELECT pg_backend_pid()")
@@ -441,9 +520,11 @@ def _set_up_listener(connection: sa.Connection, force: bool) -> None:
     if connection.info.get(POOLED):
         if not force:
             raise CannotListen(
-                "connections go through a pooler or proxy. If it gives each its own session, pass --force-listen or force_listen=True"
+                "connections go through a pooler or proxy. "
+                "If it gives each its own session, pass --force-listen or force_listen=True"
             )
-        connection.exec_driver_sql(_setting(is_local=False))  # it claims in autocommit, where no transaction brings the settings
+        # It claims in autocommit, where no transaction brings the settings.
+        connection.exec_driver_sql(_setting(is_local=False))
 
 
 def _setting(*, is_local: bool) -> str:
@@ -451,7 +532,7 @@ def _setting(*, is_local: bool) -> str:
     return f"SELECT {', '.join(calls)}"
 
 
-# --- a job together with its unique key ----------------------------------------------------------------------------------
+# --- a job together with its unique key -------------------------------------------------------------------------------
 
 
 def insert_key(tables: Tables, key: sa.ColumnElement[str], columns: Mapping[str, sa.ColumnElement[Any]]) -> sa.CTE:
@@ -486,7 +567,7 @@ def _(element: _sequence_of, compiler: Any, **options: Any) -> str:
     return f"pg_get_serial_sequence($table${compiler.preparer.format_table(column.table)}$table$, '{column.name}')"
 
 
-# --- expressions ----------------------------------------------------------------------------------------------------------
+# --- expressions ------------------------------------------------------------------------------------------------------
 
 
 # PostgreSQL's now() stands still in a transaction, and clock_timestamp() cannot bound an index scan.
@@ -501,5 +582,7 @@ render_as(Readable, readable("{0}"), "postgresql")
 @compiles(JsonRows, "postgresql")
 def _(element: JsonRows, compiler: Any, **options: Any) -> str:
     rows, columns = element.parts(compiler, options)
-    cells = ", ".join(f"CAST(value ->> {index} AS {kind.partition(' COLLATE ')[0]}) AS {name}" for index, name, kind in columns)
+    cells = ", ".join(
+        f"CAST(value ->> {index} AS {kind.partition(' COLLATE ')[0]}) AS {name}" for index, name, kind in columns
+    )
     return f"(SELECT {cells} FROM jsonb_array_elements(CAST({rows} AS jsonb)))"

@@ -13,12 +13,40 @@ from .base import Untranslatable, current_password
 
 __all__ = ["for_pymysql", "query_for_pymysql"]
 
-RENAMED = {"db": "database", "passwd": "password", "connection_timeout": "connect_timeout", "default_file": "read_default_file"}
+RENAMED = {
+    "db": "database",
+    "passwd": "password",
+    "connection_timeout": "connect_timeout",
+    "default_file": "read_default_file",
+}
 SHARED = (
-    *("host", "port", "unix_socket", "bind_address", "user", "password", "database", "charset", "collation", "sql_mode", "init_command"),
-    *("connect_timeout", "read_timeout", "write_timeout", "max_allowed_packet", "read_default_file", "read_default_group"),
-    *("program_name", "server_public_key", "ssl", "ssl_ca", "ssl_cert", "ssl_key", "ssl_key_password", "ssl_disabled"),
-    *("ssl_verify_cert", "ssl_verify_identity"),
+    "host",
+    "port",
+    "unix_socket",
+    "bind_address",
+    "user",
+    "password",
+    "database",
+    "charset",
+    "collation",
+    "sql_mode",
+    "init_command",
+    "connect_timeout",
+    "read_timeout",
+    "write_timeout",
+    "max_allowed_packet",
+    "read_default_file",
+    "read_default_group",
+    "program_name",
+    "server_public_key",
+    "ssl",
+    "ssl_ca",
+    "ssl_cert",
+    "ssl_key",
+    "ssl_key_password",
+    "ssl_disabled",
+    "ssl_verify_cert",
+    "ssl_verify_identity",
 )
 TLS_OPTIONS = {"ca", "capath", "cert", "key", "password", "cipher", "check_hostname", "verify_mode"}
 TLS_SWITCHES = ("sslmode", "sslaccept", "ssl", "tls", "usessl", "requiressl")
@@ -44,7 +72,8 @@ def query_for_pymysql(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
     options.pop("reconnect", None)  # for Ruby's driver; the queue always reconnects
     if driver in ("asyncmy", "aiomysql"):
         is_on = str(options.pop("ssl", "false")).lower() not in ("false", "0")
-        if (is_on or options.keys() & {f"ssl_{name}" for name in TLS_OPTIONS}) and not options.keys() & {"ssl_ca", "ssl_capath"}:
+        wants_tls = is_on or options.keys() & {f"ssl_{name}" for name in TLS_OPTIONS}
+        if wants_tls and not options.keys() & {"ssl_ca", "ssl_capath"}:
             options |= {f"ssl_{name}": path for name, path in _system_authorities().items()}
     switches = {_squeezed(name): str(options.pop(name)) for name in list(options) if _squeezed(name) in TLS_SWITCHES}
     switch = next((name for name in TLS_SWITCHES if switches.get(name)), None)
@@ -60,7 +89,8 @@ def _with_tls_mode(options: dict[str, Any], switch: str, value: str) -> dict[str
     if mode == "DISABLED":
         return options | {"ssl_disabled": "true"}
     # With one of these PyMySQL would drop the CA, and with it the check of the host name.
-    identity, certificate = (_squeezed(str(options.pop(f"ssl_verify_{name}", ""))) in ("true", "1") for name in ("identity", "cert"))
+    identity = _squeezed(str(options.pop("ssl_verify_identity", ""))) in ("true", "1")
+    certificate = _squeezed(str(options.pop("ssl_verify_cert", ""))) in ("true", "1")
     if (mode != "REQUIRED" or identity or certificate) and not options.keys() & {"ssl_ca", "ssl_capath"}:
         options |= {f"ssl_{name}": path for name, path in _system_authorities().items()}
     return {"ssl_check_hostname": "true" if mode == "VERIFY_IDENTITY" or identity else "false"} | options

@@ -1,8 +1,8 @@
 """
 Finds the server's session behind a connection, asks what it is doing, and ends it.
 
-A session is marked once, with a named lock that lasts as long as the session. Only a session that is proved to be the wanted one is ever
-ended. Behind a pooler nothing is marked: it gives each transaction to another session.
+A session is marked once, with a named lock that lasts as long as the session. Only a session that is proved to be the
+wanted one is ever ended. Behind a pooler nothing is marked: it gives each transaction to another session.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ __all__ = ["Activity", "ServerSession", "activity_of", "end_session", "mark_sess
 
 STARTED = "CAST(EXTRACT(epoch FROM backend_start) AS text)"
 CLUSTER = "(SELECT system_identifier FROM pg_control_system())"
-# MySQL has no start time of a session. The server and the user tell whether another connection would find it in its process list.
+# MySQL has no start time of a session. The server and the user tell whether another connection would find it in its
+# process list.
 VIEWPOINT = "CONCAT(HEX(CONCAT_WS(' ', @@hostname, @@port, @@server_id)), ' ', HEX(CURRENT_USER()))"
 
 
@@ -31,7 +32,7 @@ class ServerSession(NamedTuple):
     origin: str
     """On PostgreSQL when it started, or empty if its role could not see that. On MySQL its server and user."""
     cluster: int = 0
-    """On PostgreSQL what a primary shares with its standbys."""
+    """On PostgreSQL the system identifier, which a primary shares with its standbys."""
 
 
 class Activity(Enum):
@@ -41,7 +42,9 @@ class Activity(Enum):
     UNKNOWN = auto()
 
 
-def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None) -> ServerSession | None:
+def mark_session(
+    connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None
+) -> ServerSession | None:
     """
     Mark the session of a driver's connection that has no open transaction. Returns None behind a pooler.
 
@@ -49,7 +52,9 @@ def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: Serve
         before: its earlier mark, which is removed.
     """
     # A pooler makes up the id that it gives at login.
-    is_direct = f"{'pg_backend_pid' if dialect.name == 'postgresql' else 'CONNECTION_ID'}() = {(id := _login_id(connection)):d}"
+    id = _login_id(connection)
+    session_id = "pg_backend_pid()" if dialect.name == "postgresql" else "CONNECTION_ID()"
+    is_direct = f"{session_id} = {id:d}"
     if dialect.name == "postgresql":
         unlock = f"pg_advisory_unlock_shared({_key(before.owner)})" if before else "0"
         statement = f"""
@@ -72,41 +77,53 @@ def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: Serve
 
 def activity_of(connection: sa.Connection, session: ServerSession, seconds: float) -> Activity:
     """
+    Ask the server whether a session is working on a statement.
+
     Args:
-        seconds: a session that has been waiting for its client for less still counts as working. Its answer may be on the way.
+        seconds: a session that has been waiting for its client for less still counts as working. Its answer may be on
+            the way.
     """
     if connection.dialect.name == "postgresql":
-        if connection.exec_driver_sql(f"SELECT {CLUSTER}").scalar() != session.cluster:  # such as another writing node behind a balancer
-            return Activity.UNKNOWN
+        if connection.exec_driver_sql(f"SELECT {CLUSTER}").scalar() != session.cluster:
+            return Activity.UNKNOWN  # another cluster, such as another writing node behind a load balancer
         is_waiting = f"COALESCE(wait_event IN ('ClientRead', 'ClientWrite'), false) AND state_change < {_ago(seconds)}"
         is_another = f"{STARTED} <> '{session.origin}'" if session.origin else "false"
         query = f"SELECT {is_another} OR {is_waiting}, state_change FROM pg_stat_activity WHERE pid = {session.id:d}"
         # The sessions of other roles show neither their start nor their state.
         is_absent, changed = _as_login_role(connection).exec_driver_sql(query).first() or (True, None)
-        return Activity.ABSENT if is_absent else Activity.UNKNOWN if changed is None else Activity.WORKING
+        if is_absent:
+            return Activity.ABSENT
+        return Activity.UNKNOWN if changed is None else Activity.WORKING
     is_waiting = f"command = 'Sleep' AND time >= {seconds:f}"
     query = f"SELECT {VIEWPOINT}, (SELECT {is_waiting} FROM information_schema.processlist WHERE id = {session.id:d})"
     viewpoint, is_absent = connection.exec_driver_sql(query).one()
-    is_elsewhere = viewpoint.split()[0] != session.origin.split()[0]  # on a former primary, or working on another node of a cluster
+    # The session may be on a former primary, or working on another node of a cluster.
+    is_elsewhere = viewpoint.split()[0] != session.origin.split()[0]
     if is_elsewhere or (is_absent is None and viewpoint != session.origin):
         return Activity.UNKNOWN
     return Activity.WORKING if is_absent == 0 else Activity.ABSENT
 
 
-def sessions_of(connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool = False) -> dict[ServerSession, bool]:
+def sessions_of(
+    connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool = False
+) -> dict[ServerSession, bool]:
     """
-    The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for so long.
+    The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for
+    so long.
     """
     if connection.dialect.name == "postgresql":
         _as_login_role(connection)
+        in_database = "AND datname = current_database()" if in_this_database else ""
         query = f"""
             SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_stat_activity
-            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL {"AND datname = current_database()" if in_this_database else ""}"""
+            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL {in_database}"""
     else:  # only a privileged user can see which of them are in a transaction
+        in_database = "AND db = DATABASE()" if in_this_database else ""
         query = f"""
             SELECT id, '', time >= {seconds:f} FROM information_schema.processlist
-            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id {"AND db = DATABASE()" if in_this_database else ""}"""
-    return {ServerSession(id, owner, origin): bool(is_silent) for id, origin, is_silent in connection.exec_driver_sql(query)}
+            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id {in_database}"""
+    rows = connection.exec_driver_sql(query)
+    return {ServerSession(id, owner, origin): bool(is_silent) for id, origin, is_silent in rows}
 
 
 def end_session(connection: sa.Connection, session: ServerSession) -> None:
@@ -114,10 +131,13 @@ def end_session(connection: sa.Connection, session: ServerSession) -> None:
     End a session, which rolls back its transaction. Does nothing if another session has its id by now.
     """
     if connection.dialect.name == "postgresql":
-        same = f"pid = {session.id:d} AND " + (f"{STARTED} = '{session.origin}'" if session.origin else _is_marked(session.owner))
-        _as_login_role(connection).exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {same}")
-    elif connection.exec_driver_sql(f"SELECT IS_USED_LOCK('{_prefix(session.owner)}{session.id}')").scalar() == session.id:
-        kill(connection, session.id)
+        is_same = f"{STARTED} = '{session.origin}'" if session.origin else _is_marked(session.owner)
+        statement = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = {session.id:d} AND {is_same}"
+        _as_login_role(connection).exec_driver_sql(statement)
+    else:
+        holder = connection.exec_driver_sql(f"SELECT IS_USED_LOCK('{_prefix(session.owner)}{session.id}')").scalar()
+        if holder == session.id:
+            kill(connection, session.id)
 
 
 def _login_id(connection: Any) -> int:
@@ -127,7 +147,8 @@ def _login_id(connection: Any) -> int:
     driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
     # asyncpg, psycopg2, the MySQL drivers
     for name in ("get_server_pid", "get_backend_pid", "thread_id"):
-        if callable(ask := getattr(driver, name, None)):
+        ask = getattr(driver, name, None)
+        if callable(ask):
             return int(ask())
     if key := getattr(driver, "_backend_key_data", None):  # pg8000
         return int.from_bytes(key[:4])
@@ -136,7 +157,9 @@ def _login_id(connection: Any) -> int:
 
 def _as_login_role(connection: sa.Connection) -> sa.Connection:
     """
-    For the rest of the transaction. After an application's SET ROLE, a user can neither see nor end its own sessions.
+    Return to the login role for the rest of the transaction.
+
+    After an application's SET ROLE, a user can neither see nor end its own sessions.
     """
     connection.exec_driver_sql("SET LOCAL ROLE NONE")
     return connection

@@ -1,8 +1,9 @@
 """
 Exempts our statements in the application's transaction from MariaDB's `innodb_snapshot_isolation`.
 
-With that setting, locking a row that has changed since the snapshot rolls the whole transaction back (error 1020). Workers change jobs and
-keys all the time, and our statements are written to act on the newest version. The application's own statements keep the check.
+With that setting, locking a row that has changed since the snapshot rolls the whole transaction back (error 1020).
+Workers change jobs and keys all the time, and our statements are written to act on the newest version. The
+application's own statements keep the check.
 """
 
 from __future__ import annotations
@@ -73,7 +74,8 @@ def _needs_exemption(cursor: Any, statement: str, context: Any) -> bool:
 def _execute_one(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
     if not _needs_exemption(cursor, statement, context):
         return False
-    context.dialect.do_execute(cursor, f"SET STATEMENT innodb_snapshot_isolation = OFF FOR {statement}", parameters, context)
+    exempted = f"SET STATEMENT innodb_snapshot_isolation = OFF FOR {statement}"
+    context.dialect.do_execute(cursor, exempted, parameters, context)
     return True
 
 
@@ -83,8 +85,9 @@ def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) ->
     # With a prefix the driver would not recognize an INSERT, and would send it row by row.
     driver = context.root_connection.connection
     with closing(driver.cursor()) as settings:
-        _send(settings, "SET @sqlqueue_isolation = @@innodb_snapshot_isolation, innodb_snapshot_isolation = OFF", context)
+        turn_off = "SET @sqlqueue_isolation = @@innodb_snapshot_isolation, innodb_snapshot_isolation = OFF"
         restore = "SET innodb_snapshot_isolation = @sqlqueue_isolation"
+        _send(settings, turn_off, context)
         try:
             context.dialect.do_executemany(cursor, statement, parameters, context)
         except Exception:  # after any other exception SQLAlchemy discards the connection

@@ -41,16 +41,22 @@ __all__ = ["NOW", "READS", "TEST_SAVEPOINTS", "SQLite", "later"]
 
 READS = "sqlqueue_reads"
 """The execution option of a connection whose transaction only reads."""
-NOW = "strftime('%Y-%m-%d %H:%M:%f', 'now') || '000'"  # with the zeros it is the string that SQLAlchemy writes for a datetime
+# With the zeros it is the string that SQLAlchemy writes for a datetime.
+NOW = "strftime('%Y-%m-%d %H:%M:%f', 'now') || '000'"
 RECIPE = (
     "see «Serializable isolation / Savepoints / Transactional DDL» in SQLAlchemy's SQLite dialect documentation: "
     "isolation_level=None on connect, BEGIN on begin"
 )
-POLL_SECONDS, IDLE_POLL_SECONDS = 0.008, 0.04  # between two polls of the file, and the same after a minute without a change
+POLL_SECONDS = 0.008  # between two polls of the file
+IDLE_POLL_SECONDS = 0.04  # the same after a long time without a change
 REPEAT_DELAYS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
-STEPS_PER_CHECK = 200_000  # of a time limit. Each check has to take the GIL
+STEPS_PER_CHECK = 200_000  # SQLite instructions between two checks of a time limit. Each check has to take the GIL
 TEST_SAVEPOINTS: WeakSet[sa.NestedTransaction] = WeakSet()
-"""Those that stand for a worker's transactions in `drain(connection)`, which has sent a BEGIN first. A push in them is safe."""
+"""
+The savepoints that replace a worker's transactions in `drain(connection)`.
+
+It sends a BEGIN first, so a push in them is safe.
+"""
 
 
 class SQLite(Database):
@@ -73,13 +79,16 @@ class SQLite(Database):
 
     def begin(self, connection: sa.Connection) -> None:
         """
-        The stock driver begins a transaction only before the first statement that writes. A savepoint that comes earlier is a transaction
-        of its own, and to release it is to commit.
+        The stock driver begins a transaction only before the first statement that writes.
+
+        A savepoint that comes earlier is a transaction of its own, and to release it is to commit.
         """
         if not _driver(connection).in_transaction:
             connection.exec_driver_sql("BEGIN")
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
+    def listen(
+        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+    ) -> Listener | None:
         with engine.connect().execution_options(**{READS: True}) as connection:
             file = next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main")
         return FileListener(file, wakeup)
@@ -90,13 +99,16 @@ class SQLite(Database):
         manual = driver.isolation_level is None and mode == -1  # it does not: a BEGIN recipe does, or nobody
         if mode is True or (manual and not driver.in_transaction):
             raise NotTransactional(
-                "this SQLite connection is in autocommit: the job would exist at once, even if your work is rolled back; "
+                "this SQLite connection is in autocommit: "
+                "the job would exist at once, even if your work is rolled back; "
                 f"use the driver's own transactions or SQLAlchemy's BEGIN recipe ({RECIPE})"
             )
-        if connection.in_nested_transaction() and not manual and mode == -1 and connection.get_nested_transaction() not in TEST_SAVEPOINTS:
+        may_lack_begin = connection.in_nested_transaction() and not manual and mode == -1
+        if may_lack_begin and connection.get_nested_transaction() not in TEST_SAVEPOINTS:
             raise NotTransactional(
-                "a push inside begin_nested() with SQLite's stock driver could survive your rollback: the driver opens no "
-                f"transaction before a SAVEPOINT. Push outside of it, or use SQLAlchemy's BEGIN recipe ({RECIPE})"
+                "a push inside begin_nested() with SQLite's stock driver could survive your rollback: "
+                "the driver opens no transaction before a SAVEPOINT. "
+                f"Push outside of it, or use SQLAlchemy's BEGIN recipe ({RECIPE})"
             )
 
     def holds_write_lock(self, connection: sa.Connection) -> bool:
@@ -128,14 +140,18 @@ class SQLite(Database):
                 f"run once: sqlite3 {connection.engine.url.database} 'PRAGMA journal_mode=WAL'",
             )
 
-    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+    def find_fair_keys(
+        self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int
+    ) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
         statement = f"""
             WITH RECURSIVE hop (fair_key, first) AS (
                 SELECT :after, NULL
                 UNION ALL
-                SELECT found.fair_key, CAST(found.available_at AS TEXT) FROM hop CROSS JOIN {jobs} AS found ON found.id = (
-                    SELECT id FROM {jobs} AS job WHERE job.fair_key > hop.fair_key AND job.fair_key < :before AND job.available_at <= {NOW}
+                SELECT found.fair_key, CAST(found.available_at AS TEXT)
+                FROM hop CROSS JOIN {jobs} AS found ON found.id = (
+                    SELECT id FROM {jobs} AS job
+                    WHERE job.fair_key > hop.fair_key AND job.fair_key < :before AND job.available_at <= {NOW}
                     ORDER BY job.fair_key, job.available_at LIMIT 1
                 ) LIMIT :limit + 1
             )
@@ -143,31 +159,42 @@ class SQLite(Database):
         return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
 
     def lock_fair_shares(
-        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        lane: tuple[str, int],
+        shares: Sequence[FairShare],
+        skip: Sequence[int],
     ) -> Sequence[Any]:
         branch = (
             f"SELECT * FROM (SELECT id, fair_key FROM {table_name(connection, tables.jobs)} WHERE fair_key = ?"
-            f" AND available_at BETWEEN ? AND {NOW} AND +queue = ? AND +priority = ?{not_among(skip)} ORDER BY available_at, id LIMIT ?)"
+            f" AND available_at BETWEEN ? AND {NOW} AND +queue = ? AND +priority = ?{not_among(skip)}"
+            " ORDER BY available_at, id LIMIT ?)"
         )
         rows: list[Any] = []
         for group in in_groups(shares, 20):  # few different statements, which stay prepared
-            values = tuple(value for key, first, count in group for value in (key, self.stored_timestamp(first), *lane, count))
-            rows += connection.exec_driver_sql(" UNION ALL ".join([branch] * len(group)), values)
+            values: list[Any] = []
+            for key, first, count in group:
+                values += [key, self.stored_timestamp(first), *lane, count]
+            rows += connection.exec_driver_sql(" UNION ALL ".join([branch] * len(group)), tuple(values))
         return rows
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
-        return find_lanes_by_recursion(connection, jobs, queues, now=NOW, next_at="CAST(first.available_at AS TEXT)", seeks_rows=False)
+        next_at = "CAST(first.available_at AS TEXT)"
+        return find_lanes_by_recursion(connection, jobs, queues, now=NOW, next_at=next_at, seeks_rows=False)
 
     def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
-        if not sa.inspect(connection).has_table("sqlite_sequence", schema := connection.schema_for_object(table)):
+        schema = connection.schema_for_object(table)
+        if not sa.inspect(connection).has_table("sqlite_sequence", schema):
             return 0
         counters = sa.table("sqlite_sequence", sa.column("name"), sa.column("seq"), schema=schema)
         return int(connection.scalar(sa.select(counters.c.seq).where(counters.c.name == table.name)) or 0)
 
     def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str:
         counters = table_name(connection, sa.Table("sqlite_sequence", sa.MetaData(), schema=table.schema))
-        return f"DELETE FROM {counters} WHERE name = '{table.name}'; INSERT INTO {counters} VALUES ('{table.name}', {used})"
+        delete = f"DELETE FROM {counters} WHERE name = '{table.name}'"
+        return f"{delete}; INSERT INTO {counters} VALUES ('{table.name}', {used})"
 
 
 def _driver(connection: sa.Connection) -> Any:
@@ -182,15 +209,20 @@ def _autocommit_mode(connection: sa.Connection) -> Any:
     except sqlite3.ProgrammingError:
         if not connection.dialect.is_async:
             raise
-    # With check_same_thread, the default in memory, only aiosqlite's thread may read it. aiosqlite has no public way to ask.
-    return connection.connection.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))  # noqa: SLF001  # see above
+    # With check_same_thread, the default in memory, only aiosqlite's thread may read it. aiosqlite has no public way to
+    # ask.
+    pooled = connection.connection
+    return pooled.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))  # noqa: SLF001  # as above
 
 
 def later(microseconds: str) -> str:
     """
-    The clock so many microseconds from now. SQLite counts milliseconds, so they are rounded up: a lease is not too short.
+    The clock so many microseconds from now.
+
+    SQLite counts milliseconds, so they are rounded up: a lease is not too short.
     """
-    return f"strftime('%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', ({microseconds} + 999) / 1000 / 1000.0)) || '000'"
+    seconds = f"printf('%.3f seconds', ({microseconds} + 999) / 1000 / 1000.0)"
+    return f"strftime('%Y-%m-%d %H:%M:%f', 'now', {seconds}) || '000'"
 
 
 def _earlier(timestamp: str, microseconds: str) -> str:
@@ -212,7 +244,8 @@ def _(element: JsonRows, compiler: Any, **options: Any) -> str:
 
 
 def _set_up(connection: Any, record: Any) -> None:
-    # The stock driver begins a transaction only before some statements, and never one that locks at once. We do it ourselves.
+    # The stock driver begins a transaction only before some statements, and never one that locks at once. We do it
+    # ourselves.
     if hasattr(connection, "autocommit"):
         connection.autocommit = sqlite3.LEGACY_TRANSACTION_CONTROL  # type: ignore[attr-defined,unused-ignore]
     connection.isolation_level = None
@@ -231,9 +264,12 @@ def _readable(value: bytes) -> str:
 
 def _begin(connection: sa.Connection) -> None:
     if _driver(connection).in_transaction:
-        connection.exec_driver_sql("ROLLBACK")  # the BEGIN of a recipe that listens to every engine. Nothing has happened in it.
-    # A transaction that reads first and then writes fails at once if another one has written in between, whatever the timeout.
-    if AUTOCOMMIT not in (options := connection.get_execution_options()):
+        # A BEGIN recipe that listens to every engine has opened this transaction. Nothing has happened in it.
+        connection.exec_driver_sql("ROLLBACK")
+    # A transaction that reads first and then writes fails at once if another one has written in between, whatever the
+    # timeout.
+    options = connection.get_execution_options()
+    if AUTOCOMMIT not in options:
         connection.exec_driver_sql("BEGIN" if options.get(READS) else "BEGIN IMMEDIATE")
 
 
@@ -241,8 +277,8 @@ class FileListener:
     """
     Watches the size and the time of the last change of the database's file and of its write-ahead log.
 
-    It opens no connection, so it can see a change too early: a commit becomes visible only after its fsync, and two writes within one tick
-    of the file system's clock look like one. Therefore it reports each change a few more times.
+    It opens no connection, so it can see a change too early: a commit becomes visible only after its fsync, and two
+    writes within one tick of the file system's clock look like one. Therefore it reports each change a few more times.
     """
 
     connection = None
@@ -263,7 +299,8 @@ class FileListener:
                 self._repeat_at = [at for at in self._repeat_at if at > now]
                 return True
             # Each poll wakes a core, so the interval grows to a thousandth of the time without a change.
-            pause = min(max(POLL_SECONDS, (now - self._quiet_since) / 1000), IDLE_POLL_SECONDS, min([until, *self._repeat_at]) - now)
+            interval = min(max(POLL_SECONDS, (now - self._quiet_since) / 1000), IDLE_POLL_SECONDS)
+            pause = min(interval, min([until, *self._repeat_at]) - now)
             if pause <= 0 or self._selector.select(pause):
                 return False
         self._seen = found

@@ -19,11 +19,30 @@ from .mysql import MySQL
 from .postgresql import PostgreSQL
 from .sqlite import SQLite
 
-__all__ = ["OFFLINE_URLS", "async_url", "consumer_url", "database_label", "database_of", "has_server", "missing_file", "read_url"]
+__all__ = [
+    "OFFLINE_URLS",
+    "async_url",
+    "consumer_url",
+    "database_label",
+    "database_of",
+    "has_server",
+    "missing_file",
+    "read_url",
+]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
-SCHEMES = {"postgres": "postgresql", "pgsql": "postgresql", "postgis": "postgresql", "mysql2": "mysql", "sqlite3": "sqlite"}
-ASYNC_DRIVERS = {"postgresql": ("psycopg", "asyncpg"), "sqlite": ("aiosqlite",)} | dict.fromkeys(INNODB, ("asyncmy", "aiomysql"))
+SCHEMES = {
+    "postgres": "postgresql",
+    "pgsql": "postgresql",
+    "postgis": "postgresql",
+    "mysql2": "mysql",
+    "sqlite3": "sqlite",
+}
+ASYNC_DRIVERS = {
+    "postgresql": ("psycopg", "asyncpg"),
+    "sqlite": ("aiosqlite",),
+    **dict.fromkeys(INNODB, ("asyncmy", "aiomysql")),
+}
 OFFLINE_URLS = {name: f"{name}+{database.driver}://" for name, database in DATABASES.items()}
 """For DDL without a connection: the names that a user may give, and the dialect behind each."""
 
@@ -37,14 +56,14 @@ def database_of(dialect: sa.Dialect | type[sa.Dialect]) -> Database:
 
 def has_server(url: URL) -> bool:
     """
-    Also takes the URL of a database that sqlqueue does not serve.
+    Whether a URL names a database server and not SQLite. It may be a database that sqlqueue does not support.
     """
     return url.get_backend_name() != "sqlite"
 
 
 def database_label(connection: sa.Connection) -> str:
     """
-    The server with its version, and the database, for people.
+    The server with its version, and the database, for display.
     """
     dialect = connection.dialect
     url = connection.engine.url
@@ -58,7 +77,7 @@ def database_label(connection: sa.Connection) -> str:
 
 def missing_file(source: URL | Engine) -> str | None:
     """
-    The file of a SQLite database that is not there. Whoever connects to it makes an empty one.
+    The path of a SQLite database if the file does not exist. Connecting would create an empty one.
     """
     url = source if isinstance(source, URL) else source.url
     is_file = url.get_backend_name() == "sqlite" and url.database and not url.database.startswith((":memory:", "file:"))
@@ -75,7 +94,9 @@ def consumer_url(url: str | URL) -> URL:
     try:
         parsed = read_url(url)
     except sa.exc.ArgumentError:
-        raise OptionError("url: this is not a database URL; it looks like postgresql://user:password@host/database") from None
+        raise OptionError(
+            "url: this is not a database URL; use the form postgresql://user:password@host/database"
+        ) from None
     scheme = parsed.get_backend_name().lower()
     backend = SCHEMES.get(scheme, scheme)
     if backend not in DATABASES:
@@ -91,8 +112,11 @@ def consumer_url(url: str | URL) -> URL:
         return parsed
     file = parsed.database or ""
     if file in ("", ":memory:") or "mode=memory" in file or parsed.query.get("mode") == "memory":
-        raise OptionError("url: an in-memory SQLite database cannot be shared with a worker; name a file, as in sqlite:///queue.db")
-    # Absolute: the engine is made when it is first needed, and a daemon or a handler may have changed the folder by then.
+        raise OptionError(
+            "url: an in-memory SQLite database cannot be shared with a worker; name a file, as in sqlite:///queue.db"
+        )
+    # Absolute: the engine is made when it is first needed, and a daemon or a handler may have changed the folder by
+    # then.
     return parsed if file.startswith("file:") else parsed.set(database=os.path.abspath(file))
 
 
@@ -126,7 +150,9 @@ def async_url(given: URL, url: URL) -> URL:
         if named == "asyncpg":
             url = url.set(query=given.query).difference_update_query(OF_OTHER_CLIENTS)
     if backend in INNODB and named != "asyncmy" and any(name.startswith("ssl") for name in url.query):
-        raise NotConfigured("async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine")
+        raise NotConfigured(
+            "async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine"
+        )
     for driver in drivers:
         if find_spec(driver) is not None:
             return url.set(drivername=f"{backend}+{driver}")
@@ -135,9 +161,10 @@ def async_url(given: URL, url: URL) -> URL:
 
 def _needs_libpq(url: URL) -> bool:
     """
-    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not answer.
+    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not
+    answer.
     """
     hosts = ",".join(url.normalized_query.get("host", ()))
-    return "," in hosts or any(
-        name in ("timeout", "connect_timeout", "options") or name.startswith("ssl") for name in url.query if name != "ssl"
-    )
+    options = [name for name in url.query if name != "ssl"]
+    has_tls_option = any(name.startswith("ssl") for name in options)
+    return "," in hosts or has_tls_option or any(name in ("timeout", "connect_timeout", "options") for name in options)
