@@ -61,6 +61,11 @@ class Medians:
     def __init__(self) -> None:
         self.cells: dict[str, dict[str, dict[str, list[float]]]] = {}
         self.products: dict[str, str] = {}
+        self._extra_tables: dict[str, Medians] = {}
+
+    def extra_table(self, title: str) -> Medians:
+        """A table below this one, for figures that need other columns."""
+        return self._extra_tables.setdefault(title, Medians())
 
     def add(self, row: str, column: str, value: float, part: str = "") -> None:
         """The parts of a cell are shown with slashes between them, in the order of their first values."""
@@ -75,13 +80,14 @@ class Medians:
         self.products[NAMES[server.name]] = server.version
         return NAMES[server.name]
 
-    def as_markdown(self) -> str:
+    def as_markdown(self, title: str = "") -> str:
         columns = list(dict.fromkeys(column for cells in self.cells.values() for column in cells))
         rows = [
             [row, *("/".join(short(self.median(row, column, part)) for part in cells.get(column, ())) for column in columns)]
             for row, cells in self.cells.items()
         ]
-        return table(["", *columns], rows)
+        extras = [extra.as_markdown(name) for name, extra in self._extra_tables.items()]
+        return "\n\n".join([table([title, *columns], rows), *extras])
 
 
 def short(value: float) -> str:

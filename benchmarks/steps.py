@@ -35,7 +35,8 @@ DATABASES = ("postgresql", "mysql", "mariadb", "sqlite")
 POSTGRESQL = "PostgreSQL"
 STEPS, CONCURRENCY = 10, 10  # steps of a job, and jobs at once
 PATIENCE, SIGNAL_PAUSE, SWEEPS = 120, 0.05, 20
-KINDS = {"plain": "steps/s, sqlqueue/DBOS", "writing": "transactional steps/s, likewise"}
+KINDS = {"plain": "steps/s", "writing": "transactional steps/s"}
+COMPARISON = "on PostgreSQL"  # the title of the second table
 # Each contestant's module, and a count of its jobs that have not succeeded.
 CONTESTANTS = {
     "sqlqueue": ("steps_jobs", "SELECT (SELECT count(*) FROM sqlqueue_jobs) + (SELECT count(*) FROM sqlqueue_failed_jobs)"),
@@ -236,7 +237,7 @@ def measure_waiting(found: Medians, servers: BenchServers, asked: argparse.Names
         samples = [sample for first in range(asked.rounds) for sample in signal_latencies(bench, numbers[first :: asked.rounds])]
         percentiles = statistics.quantiles(samples, n=100, method="inclusive")
         for rank in (50, 99):
-            found.add("signal latency, p50/p99 (ms)", POSTGRESQL, percentiles[rank - 1], f"p{rank}")
+            found.extra_table(COMPARISON).add(f"signal latency, p{rank} (ms)", "sqlqueue", percentiles[rank - 1])
 
 
 def main() -> None:
@@ -253,7 +254,7 @@ def main() -> None:
         found.products["DBOS"] = version_of("dbos")
         for kind, row in KINDS.items():
             for contestant in in_turn(asked.rounds, list(CONTESTANTS)):
-                found.add(row, POSTGRESQL, steps_per_second(servers, contestant, kind, asked.workflows), contestant)
+                found.extra_table(COMPARISON).add(row, contestant, steps_per_second(servers, contestant, kind, asked.workflows))
 
 
 if __name__ == "__main__":
