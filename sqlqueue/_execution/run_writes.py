@@ -19,14 +19,24 @@ from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Release
 from .._runs.handler_run import HandlerRun
 
-__all__ = ["Halted", "halt", "halt_as_stale", "halt_if_stopping", "raise_if_halted", "update_own_row", "write_when_connected"]
+__all__ = [
+    "Halted",
+    "halt",
+    "halt_as_stale",
+    "halt_if_stopping",
+    "raise_if_halted",
+    "update_own_row",
+    "write_when_connected",
+]
 
 T = TypeVar("T")
 
 
 class Halted(BaseException):
     """
-    Unwinds a handler that has to end at a checkpoint or a step. Not an Exception, as handlers often catch those and go on.
+    Unwinds a handler that has to end at a checkpoint or a step.
+
+    Not an Exception, as handlers often catch those and go on.
     """
 
 
@@ -42,7 +52,7 @@ def halt_as_stale(run: HandlerRun) -> NoReturn:
 
 def halt_if_stopping(run: HandlerRun) -> None:
     """
-    Call it when all work so far is stored.
+    Halt the handler if its lease is lost or its worker is stopping. Call it when all work so far is stored.
     """
     run.host.report_state()
     if run.held.lost or run.host.is_stopping:
@@ -57,9 +67,14 @@ def raise_if_halted(run: HandlerRun, error: BaseException) -> None:
         raise run.halted_by from run.halted_by.__cause__
 
 
-def write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Tables], T], *, autocommit: bool = False) -> T:
+def write_when_connected(
+    run: HandlerRun, operation: Callable[[sa.Connection, Tables], T], *, autocommit: bool = False
+) -> T:
     """
-    A child process may have no connection, while its worker has one and renews the lease. To wait saves the work since the last write.
+    Run a write transaction. In a child process, wait for a connection for up to the length of the lease.
+
+    The child may have no connection while its worker has one and renews the lease. Waiting saves the work since the
+    last write.
     """
     assert run.host.store is not None
     until = time.monotonic() + run.delivery.lease_seconds
@@ -74,13 +89,17 @@ def write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Ta
 
 
 def update_own_row(
-    connection: sa.Connection, tables: Tables, run: HandlerRun, columns: Mapping[str, Any], new_headers: Mapping[str, str] | None
+    connection: sa.Connection,
+    tables: Tables,
+    run: HandlerRun,
+    columns: Mapping[str, Any],
+    new_headers: Mapping[str, str] | None,
 ) -> None:
     """
     Change the row of the job, which locks it.
 
     Raises:
-        StaleDelivery: it is not this run's any more. Roll back.
+        StaleDelivery: this run no longer holds the job. The caller has to roll back.
     """
     # Renewals skip a row that its handler has locked, so the job could be claimed between two of its transactions.
     renews = run.held.has_lock()
