@@ -35,7 +35,7 @@ ORIGIN = "auto.queue.sqlqueue"
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
 # These packages pass payloads to foreign code: SQLAlchemy, drivers, the application's listeners. Others call handlers.
 PASSES_ARGUMENTS = re.compile(
-    r"sqlqueue\._(admin|arguments|consumer|database|lifecycle|producer|schedules|workflows)\."
+    r"sqlqueue\._(admin|arguments|consumer|database|driver|lifecycle|patches|producer|schedules|workflows)\."
 )
 FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
 
