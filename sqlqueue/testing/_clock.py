@@ -46,15 +46,16 @@ class Clock:
     """
     Lets time pass for the jobs that are there: delays, backoff, leases, deadlines, unique keys, failures, schedules.
 
-    The database's clock does not change. Instead, all times in the queue's tables move back, in one transaction, and so do all future
-    due times of their schedules. This works for every process that uses these tables. What a test adds afterwards starts from the real
-    clock: a time that it computes for `available_at`, a new schedule or a new rule. A worker that is running may lose its leases.
+    The database's clock does not change. Instead, all times in the queue's tables move back, in one transaction, and so
+    do all future due times of their schedules. This works for every process that uses these tables. What a test adds
+    afterwards starts from the real clock: a time that it computes for `available_at`, a new schedule or a new rule. A
+    worker that is running may lose its leases.
 
     Time also passes for the dates that these jobs and their children later give to `sleep`, `wait_for` or `join`.
 
     Args:
-        on: an Engine, or a Session or Connection of the test, in whose transaction the times move. Without it, the queue's own
-            database.
+        on: an Engine, or a Session or Connection of the test, in whose transaction the times move. Without it, the
+            queue's own database.
 
     Example:
         ```python
@@ -68,7 +69,9 @@ class Clock:
         self._queue = queue
         self._on: Any = on
 
-    def advance(self, by: float | timedelta = 0, /, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0) -> None:
+    def advance(
+        self, by: float | timedelta = 0, /, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0
+    ) -> None:
         """
         Let this much time pass: seconds, a timedelta, or units.
 
@@ -102,13 +105,13 @@ def _length(by: float | timedelta, days: float, hours: float, minutes: float, se
 
 def _move_back(connection: sa.Connection, tables: Tables, registry: Registry, seconds: float) -> None:
     """
-    Make every timestamp in the tables so many seconds earlier: to the rows it is as if the clock had gone on by that.
+    Make every timestamp in the tables this many seconds earlier, which has the same effect as advancing the clock.
     """
     length = microseconds(seconds)
     existing = existing_columns(connection, tables)
     for table in existing:
         move_timestamps_back(connection, table, length)
-    # As the database has rounded it, or a rule would miss the due time in its row by a fraction, and fire for both.
+    # Use the length as the database has rounded it. Otherwise a rule would miss its stored due time, and fire twice.
     by = EPOCH - connection.execute(sa.select(before(sa.literal(EPOCH, Instant()), length))).scalar_one()
     shift_declared(connection, tables, by)
     shift_stored(connection, tables, by)
@@ -126,14 +129,11 @@ def _add_to_offsets(connection: sa.Connection, table: sa.Table, registry: Regist
     names = connection.scalars(sa.select(table.c.name).distinct()).all()
     with_context = [name for name in names if registry.knows(name) and registry.find(name).signature.takes_context]
     query = sa.select(table.c.id, table.c.headers).where(table.c.name.in_(with_context) | has_steps(table))
-    changes = []
     for id, text in connection.execute(query.with_for_update()).all():
         with suppress(ArgumentError, AttributeError, TypeError, ValueError):  # damaged headers
             headers = from_json(text or "{}")
             offset = min(CLOCK_OFFSET.read(headers) + by.total_seconds(), MAX_OFFSET)
-            changes.append({"job": id, "headers": to_json(headers | CLOCK_OFFSET.entry(offset))})
-    if changes:
-        connection.execute(sa.update(table).where(table.c.id == sa.bindparam("job")), changes)
+            update_by_key(connection, table, id, {"headers": to_json(headers | CLOCK_OFFSET.entry(offset))})
 
 
 def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[sa.Column[Any]], by: timedelta) -> None:
@@ -141,7 +141,8 @@ def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[
     for id, *texts in connection.execute(query).all():
         changes = {}
         for column, text in zip(columns, texts, strict=True):
-            with suppress(ArgumentError, LookupError, OverflowError, TypeError, ValueError):  # NULL, damaged or without a timestamp
+            # The text may be NULL, damaged or without a timestamp.
+            with suppress(ArgumentError, LookupError, OverflowError, TypeError, ValueError):
                 if (moved := IN_JSON[column.name](text, by)) != text:
                     changes[column.name] = moved
         if changes:
@@ -158,7 +159,8 @@ def _move_workflow(text: str, by: timedelta) -> str:
 
 
 def _move_errors(text: str, by: timedelta) -> str:
-    return json.dumps([entry | {"at": _move_text(entry["at"], by)} for entry in json.loads(text)], separators=(",", ":"))
+    moved = [entry | {"at": _move_text(entry["at"], by)} for entry in json.loads(text)]
+    return json.dumps(moved, separators=(",", ":"))
 
 
 def _move_progress(text: str, by: timedelta) -> str:
