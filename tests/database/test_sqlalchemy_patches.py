@@ -45,5 +45,15 @@ def test_a_copied_pool_keeps_its_timeout_and_its_logger_after_a_dispose(database
         assert own.pool.logger.name == engine.pool.logger.name
 
 
+@pytest.mark.databases("mysql", "mariadb")
+def test_mysql_gets_no_commit_or_rollback_in_autocommit(queue):
+    def counters(connection):
+        status = connection.exec_driver_sql("SHOW SESSION STATUS WHERE Variable_name IN ('Com_commit', 'Com_rollback')").all()
+        return connection.connection.thread_id(), status
+
+    before = own_database(queue).read(counters, autocommit=True)
+    assert own_database(queue).read(counters, autocommit=True) == before
+
+
 def test_the_deprecated_await_only_is_not_needed():
     subprocess.run([sys.executable, "-c", WITHOUT_THE_OLD_NAME], check=True)
