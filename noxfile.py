@@ -31,9 +31,15 @@ nox.options.sessions = ["tests"]
 DATABASES = ("sqlite", "postgresql", "mysql", "mariadb")
 PYPROJECT = nox.project.load_toml("pyproject.toml")
 SMOKE = [
-    f"tests/{name}.py"
-    for name in ("producer/test_push", "producer/test_push_async", "consumer/test_claim", "worker/test_worker", "migrations/test_install")
-] + ["tests/jobs/test_encryption.py", "tests/tasks", "tests/processes/test_celery_pool.py"]
+    "tests/producer/test_push.py",
+    "tests/producer/test_push_async.py",
+    "tests/consumer/test_claim.py",
+    "tests/worker/test_worker.py",
+    "tests/migrations",
+    "tests/jobs/test_encryption.py",
+    "tests/tasks",
+    "tests/processes/test_celery_pool.py",
+]
 RELAY_SMOKE = (
     "tests/relay",
     "-k",
@@ -143,12 +149,12 @@ def docs(session: nox.Session) -> None:
 
 
 def lowest_versions() -> list[str]:
-    """Every direct dependency of pyproject.toml, pinned to the floor that stands there."""
+    """Every direct dependency of pyproject.toml, pinned to its minimum version."""
     extras = PYPROJECT["project"]["optional-dependencies"]
     names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq")
     clients = [client for name in names for client in extras[name]]
     wanted = PYPROJECT["project"]["dependencies"] + clients
-    return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)$", r"\1==\2", requirement) for requirement in wanted]
+    return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]
 
 
 @nox.session
@@ -157,10 +163,11 @@ def lowest(session: nox.Session) -> None:
     pins = lowest_versions()
     if loose := [pin for pin in pins if "==" not in pin]:
         session.error(f"a dependency needs one floor, NAME>=VERSION: {', '.join(loose)}")
-    # The Flask that goes with the lowest click does not go with a newer Werkzeug, which it does not say.
+    # The lowest click needs an old Flask, which fails with Werkzeug 3 but does not declare that.
     session.install("-e", ".[all]", *pins, "werkzeug<3", *nox.project.dependency_groups(PYPROJECT, "test"))
     # Old releases may use what a newer Python deprecates; that is not ours to fix.
-    pytest, only = ("pytest", "-W", "ignore::DeprecationWarning"), {"SQLQUEUE_TEST_DATABASES": "sqlite"}
+    pytest = ("pytest", "-W", "ignore::DeprecationWarning")
+    only = {"SQLQUEUE_TEST_DATABASES": "sqlite"}
     if session.posargs:
         session.run(*pytest, *session.posargs, env=only)
     else:
@@ -181,7 +188,7 @@ def nightly(session: nox.Session) -> None:
 
 @nox.session
 def bench(session: nox.Session) -> None:
-    """How fast, beside loops by hand and peers in environments of their own: -- --only sqlite --runs 1 --no-peers. Ten minutes."""
+    """Benchmarks against hand-written loops and other queues: -- --only sqlite --runs 1 --no-peers. Ten minutes."""
     session.install("-e", ".[all]")
     session.run("python", "-m", "benchmarks", *session.posargs)
 

@@ -20,7 +20,7 @@ from alembic.migration import MigrationContext
 from alembic.script import Script, ScriptDirectory
 from alembic.util import CommandError, rev_id
 
-from . import migrations
+from . import _autogenerate, migrations
 from ._database import OFFLINE_URLS, schema_of
 from ._database.connections.addresses import is_same_address
 from ._database.defects import Defect, find_defects
@@ -32,7 +32,7 @@ from ._queue import Queue, parts_of
 from .errors import OptionError, SqlQueueError, UnusableDatabase
 from .migrations._exclusive import exclusive_transaction
 
-__all__ = ["InstallError", "Revision", "migrate", "render_sql", "repair", "write_revision"]
+__all__ = ["InstallError", "Revision", "exclude_from_autogenerate", "migrate", "render_sql", "repair", "write_revision"]
 # These names are deprecated.
 __all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]
 
@@ -194,6 +194,28 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
     return _write_in_project(tables, directory, head, repairs=False)
 
 
+def exclude_from_autogenerate() -> None:
+    """
+    Keep `alembic revision --autogenerate` and `alembic check` from dropping or changing the queue's tables.
+
+    With Alembic before 1.18, call it at the top of `env.py`. With later releases it does nothing, because they load
+    sqlqueue's plugin.
+    """
+    if not _autogenerate.has_plugins():
+        _autogenerate.setup_without_plugins()
+
+
+def needs_exclusion(directory: Path) -> bool:
+    """
+    Whether this Alembic has no plugins, and the project's `env.py` does not call `exclude_from_autogenerate`.
+    """
+    if _autogenerate.has_plugins():
+        return False
+    with contextlib.chdir(directory):
+        env = Path(ScriptDirectory.from_config(_find_config(Path.cwd())).dir, "env.py")
+        return not env.is_file() or b"exclude_from_autogenerate()" not in env.read_bytes()
+
+
 def write_repair(queue: Queue, directory: Path, *, head: str | None) -> Revision:
     """
     Write a revision that calls `repair`, unless the project's last revision does.
@@ -255,9 +277,14 @@ def _databases_to_fill(given: Queue | Tables, config: Config, arguments: str) ->
 
 def _find_config(directory: Path) -> Config:
     for folder in (directory, directory / "migrations"):
-        ini = folder / "alembic.ini"
-        config = Config(ini if ini.is_file() else None, folder / "pyproject.toml", cmd_opts=Namespace(quiet=True))
-        if config.get_alembic_option("script_location") is not None:
+        ini = folder / "alembic.ini" if (folder / "alembic.ini").is_file() else None
+        if hasattr(Config, "get_alembic_option"):  # Alembic 1.16 and later also read pyproject.toml
+            config = Config(ini, folder / "pyproject.toml", cmd_opts=Namespace(quiet=True))
+            is_configured = config.get_alembic_option("script_location") is not None
+        else:
+            config = Config(ini, cmd_opts=Namespace(quiet=True))
+            is_configured = config.file_config.has_option(config.config_ini_section, "script_location")
+        if is_configured:
             return config
         if (folder / "script.py.mako").is_file():
             # Flask-Migrate sets the location in code. Flask-Alembic does too, and has its revisions beside the
@@ -267,6 +294,7 @@ def _find_config(directory: Path) -> Config:
             if not (folder / "env.py").is_file():
                 config.set_main_option("version_locations", location)
                 config.set_main_option("path_separator", "os")
+                config.set_main_option("version_path_separator", "os")  # its name before Alembic 1.16
             return config
     raise InstallError(
         f"no alembic.ini in {directory}: name the project's directory with --dir, "

@@ -20,6 +20,7 @@ from sqlqueue import Queue
 from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, render_sql, write_revision
 from tests.support.installing import (
+    ALEMBIC,
     USERS,
     Project,
     autogenerate,
@@ -249,6 +250,7 @@ def test_an_ini_inside_the_script_directory_is_understood(project: Project, tabl
     assert write_revision(tables, project.scripts).path.parent == project.versions
 
 
+@pytest.mark.skipif(ALEMBIC < (1, 16), reason="this Alembic does not read pyproject.toml")
 def test_a_project_configured_in_pyproject_is_found(project: Project, tables: Tables) -> None:
     project.ini.unlink()
     (project.directory / "pyproject.toml").write_text('[tool.alembic]\nscript_location = "%(here)s/migrations"\n')
@@ -476,6 +478,8 @@ def test_autogenerate_leaves_the_next_version_to_install(fresh_database: Databas
 
 @pytest.mark.parametrize("template", ["%%(year)d", "revision", "%%(rev).0sx", "%%(year)d/%%(slug).0sx"])
 def test_a_file_template_without_the_revision_never_overwrites_a_file(project: Project, tables: Tables, template: str) -> None:
+    if "/" in template and ALEMBIC < (1, 18):
+        pytest.skip("this Alembic creates no folders for revisions")
     project.set_option("file_template", template)
     project.set_option("recursive_version_locations", "true")
     theirs = project.add("orders")
