@@ -36,7 +36,7 @@ class Claim:
     def __init__(self, transition: Transition, request: ClaimRequest, clock: Callable[[], float]) -> None:
         self.screening = Screening(transition, request)
         self.admitted = Admitted([])
-        self._token = secrets.token_hex(16)
+        self.token = secrets.token_hex(16)
         self._transition = transition
         self._request = request
         self._clock = clock
@@ -99,6 +99,6 @@ class Claim:
         return self.screening.screen(lane, rows, lease)
 
     def _lease(self, wanted: ClaimFilter) -> tuple[list[ClaimedRow], Lease]:
-        lease = Lease(self._token, self._request.worker, self._request.lease, self._clock(), self._clock)
+        lease = Lease(self.token, self._request.worker, self._request.lease, self._clock(), self._clock)
         rows = lease_due(self._transition.connection, self._transition.tables, lease, self.screening.narrow(wanted))
         return rows, lease

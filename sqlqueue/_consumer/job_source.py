@@ -179,7 +179,7 @@ class JobSource:
             raise
         if others:
             with suppress(DBAPIError):  # the jobs that were taken beside them have to run
-                self._database.write(lambda connection: undo_lease(connection, self._tables, others))
+                self._database.write(partial(undo_lease, tables=self._tables, rows=others, committed_token=claim.token))
         return deliveries
 
     def due_in(self, queues: Sequence[str]) -> float | None:

@@ -26,7 +26,7 @@ from .._database.dialects.base import text
 from .._database.schema import EARLIEST, Tables, in_utc
 from .._database.versions import has_fair_keys
 from .claim_filter import ClaimFilter
-from .states import held_ids, read_leases
+from .states import fence, held_ids, read_leases
 
 __all__ = ["MAX_LEASE", "MIN_LEASE", "ClaimedRow", "Lease", "lease_due", "probe_claim", "undo_lease"]
 
@@ -109,10 +109,18 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
 
 
 def undo_lease(
-    connection: sa.Connection, tables: Tables, rows: Iterable[ClaimedRow], due: datetime | None = None
+    connection: sa.Connection,
+    tables: Tables,
+    rows: Iterable[ClaimedRow],
+    due: datetime | None = None,
+    *,
+    committed_token: str | None = None,
 ) -> None:
     """
     Undo the lease of rows that this claim has taken. They are due at the given time, or when they were.
+
+    Args:
+        committed_token: the claim's token, if its transaction has ended. Another claim may hold the rows by now.
     """
     before = [
         {
@@ -125,7 +133,10 @@ def undo_lease(
         }
         for row in rows
     ]
-    connection.execute(sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")), before)
+    statement = sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row"))
+    if committed_token is not None:
+        statement = statement.where(fence(tables.jobs, committed_token))
+    connection.execute(statement, before)
 
 
 def probe_claim(connection: sa.Connection, tables: Tables) -> None:

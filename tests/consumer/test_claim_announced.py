@@ -295,3 +295,21 @@ def test_what_makes_the_connection_useless_leaves_none_open(queue: Queue, observ
         take(queue, watch)
     watch.close()
     assert driver.closed
+
+
+def test_putting_a_row_back_after_its_lease_has_ended_leaves_the_next_claim_alone(queue, observer, watch):
+    """The announced claim has committed, so its worker may stall for any time before it puts back a job with a limit."""
+    job = queue.job(name="limited", limit=1)(lambda: None)
+    id = job.enqueue_now().id
+    theirs = []
+
+    def stall(deliveries):
+        find_limits(registry_of(queue), deliveries)
+        expire(observer, queue)
+        theirs.extend(queue.claim())
+
+    request = ClaimRequest(("default",), 10, 60.0, "worker", find_limits=stall)
+    assert consumer_of(queue).source.claim_announced(watch.connection, LANE, request) == []
+    assert ids_of(theirs) == [id]
+    assert queue.claim() == []
+    queue.complete(theirs[0])
