@@ -18,7 +18,7 @@ from .._database.id_counters import highest, highest_references, last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3, require_v4
-from .._driver.edit import insert_copies
+from .._driver.edit import insert_copies, raise_id_counter
 from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
 from ..migrations._journal import drop_journal, restore_rows
@@ -113,7 +113,7 @@ def _finish(
     restore_rows(connection, tables.prefix, schema)
     drop_journal(connection.execute, tables.prefix, schema)
     for table, id in last_ids.items():
-        database_of(connection.dialect).raise_id_counter(connection, table, id, last_id(connection, table))
+        raise_id_counter(connection, table, id, last_id(connection, table))
     highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
     if highest > last_id(connection, tables.batches):  # SQLite has no counter for batches
         set_control(connection, tables, LAST_BATCH_ID, str(highest))

@@ -25,14 +25,14 @@ No column stores a job's state. It follows from these:
 | leased    | the end of its lease    | set              | its worker                       |
 | abandoned | passed                  | set              | its last worker                  |
 
-As time passes, delayed and suspended jobs become pending, and leased ones abandoned. Anything else takes a statement:
+As time passes, delayed and suspended jobs become pending, and leased ones abandoned. These are the other transitions:
 
 | from                       | to                          | function                                  |
 | -------------------------- | --------------------------- | ----------------------------------------- |
 | nothing                    | pending, delayed            | `insert.insert_job`, `insert.insert_jobs` |
 | pending, delayed, parked   | pending, delayed            | `insert.replace_job`                      |
 | pending, abandoned, parked | leased                      | `claim.lease_due`                         |
-| leased, within its claim   | pending, delayed, abandoned | `claim.undo_lease`                        |
+| leased, not yet handed out | as before, or due later     | `claim.undo_lease`                        |
 | leased, abandoned          | leased                      | `renew.extend_leases`                     |
 | leased, abandoned          | deleted                     | `settle.complete`, `own_row.delete_row`   |
 | leased, abandoned          | pending, delayed, suspended | `settle.release_jobs`                     |
@@ -45,6 +45,7 @@ As time passes, delayed and suspended jobs become pending, and leased ones aband
 | failed                     | pending                     | `failed.copy_from_failed`, then deleted   |
 | failed                     | deleted                     | `failed.delete_failed`                    |
 
-`own_row.py` has the statements of a running job, which may be sent in its handler's transaction. `edit.py` changes
-the contents of rows, such as their errors and headers.
+`settle.complete_one` and `wait.make_new_jobs_due` are variants of these. `own_row.py` has the statements with which a
+running job locks, changes and renews its row, also in its handler's transaction. `edit.py` changes the contents of
+rows, such as their errors and headers.
 """

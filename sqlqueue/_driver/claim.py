@@ -1,9 +1,9 @@
 """
 The claim of each database: a SELECT finds and locks candidates, and a guarded UPDATE writes the token into them.
 
-The lock only keeps claims from competing for the same rows. Safety rests on the guard: the UPDATE changes a row only
-if it is still due as of the SELECT. Any other claim would have moved its `available_at` beyond that time. Only rows
-that have received this claim's token are handed out.
+Two claims never hold the same job, even without the lock. The guard lets the UPDATE change a row only if it is still
+due as of the SELECT, and another claim's lease has moved its `available_at` beyond that time. Only rows that have
+received this claim's token are handed out. The lock keeps claims from competing, and the selected values current.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class ClaimedRow(NamedTuple):
     due: Any
     """Since when it could be claimed."""
     lease_end: Any
-    """When the lease of an abandoned job expired. None for any other job."""
+    """When the lease of an abandoned job expired. None if it has been parked since, and for any other job."""
     holder: str | None
     """The last worker of an abandoned job. Otherwise, what the job has waited for."""
     token: str | None
@@ -183,7 +183,7 @@ def _update_candidates(
     """
     Send the guarded UPDATE, and return the candidates that it has changed.
     """
-    selected_at = candidates[-1].now  # SQLite reads its clock for each row
+    selected_at = candidates[-1].now  # the latest: MariaDB may have needed several SELECTs
     changed = connection.exec_driver_sql(update, {**lease, "selected_at": selected_at}).rowcount
     if changed == len(candidates):
         return candidates

@@ -10,9 +10,17 @@ from typing import Any, Literal
 import sqlalchemy as sa
 
 from .._database import Database, before, database_of
-from .._database.schema import Instant, Tables, built_once
+from .._database.schema import EARLIEST, Instant, Tables, built_once
 
-__all__ = ["clear_unique_keys", "insert_copies", "move_timestamps_back", "rewrite_task", "store_json", "update_by_key"]
+__all__ = [
+    "clear_unique_keys",
+    "insert_copies",
+    "move_timestamps_back",
+    "raise_id_counter",
+    "rewrite_task",
+    "store_json",
+    "update_by_key",
+]
 
 
 # --- jobs that the transaction has locked -----------------------------------------------------------------------------
@@ -69,6 +77,19 @@ def insert_copies(connection: sa.Connection, table: sa.Table, rows: Sequence[Map
     Insert rows from another database, with their ids and states.
     """
     connection.execute(sa.insert(table), rows)
+
+
+def raise_id_counter(connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
+    """
+    Let new rows have higher ids than `id`, and than `last`, the highest that the table has had.
+    """
+    has_sequence = database_of(connection.dialect).set_id_sequence(connection, table, max(id, last))
+    if not has_sequence and id > last:
+        # A row that is deleted again raises the counter, and needs no ALTER privilege.
+        required = [column for column in table.c if not column.nullable]
+        blank = {c.name: EARLIEST if isinstance(c.type, Instant) else c.type.python_type() for c in required}
+        connection.execute(sa.insert(table).values(blank | {"id": id}))
+        connection.execute(sa.delete(table).where(table.c.id == id))
 
 
 def update_by_key(connection: sa.Connection, table: sa.Table, key: object, columns: Mapping[str, Any]) -> None:

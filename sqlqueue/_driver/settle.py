@@ -2,7 +2,7 @@
 Ends leases: completes, retries, releases and returns jobs. Also sets and removes start marks.
 
 `complete`, `complete_one` and `mark_started` have the fence in their SQL. The other functions are for rows that the
-transaction has locked, and that a worker has checked with `held_ids`.
+transaction has locked. A settlement checks those with `held_ids` first.
 """
 
 from __future__ import annotations

@@ -8,7 +8,8 @@ of a limit, or a `wait_mark`. It stays after the wait has ended, until the next 
 
 `reserved_token` identifies the claim that holds the lease. It outlasts the lease, which is why the fence also checks
 `reserved_until`. After a release it is unchanged, and after a return it is the `returned_token`: both prove that a
-settlement was applied although its answer was lost. On a parked job, `ABANDONED` means that its last worker died.
+settlement was applied although its answer was lost. `ABANDONED` marks a job that was parked after its worker died,
+until its next claim.
 
 `max_attempts` is the job's limit. A *start mark* lowers it to `attempts` while a task runs that must not be repeated,
 so that any claim fails the task after its worker has died. The settlement restores the limit. A task's own retry

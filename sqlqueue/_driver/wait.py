@@ -83,7 +83,7 @@ def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
 
 def make_new_jobs_due(connection: sa.Connection, tables: Tables, skip: Collection[int]) -> None:
     """
-    End the delays of all jobs that have not run yet, for `queue.inline()`.
+    Make all delayed and parked jobs due that have not run yet, for `queue.inline()`.
     """
     jobs = tables.jobs.c
     is_new = sa.and_(is_unstarted(tables.jobs), jobs.attempts == 0, jobs.id.not_in(skip))

@@ -20,7 +20,7 @@ from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
 from ..expressions import json_rows, on_conflict, rows_as_json
-from ..schema import EARLIEST, Instant, Query, Tables, built_for
+from ..schema import Query, Tables, built_for
 from .failover import follow_failovers
 
 __all__ = [
@@ -583,15 +583,11 @@ class Database(ABC):
         The SQL with which an operator raises a counter that is below this id. None if it only seems to be.
         """
 
-    def raise_id_counter(self, connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
+    def set_id_sequence(self, connection: sa.Connection, table: sa.Table, last: int) -> bool:
         """
-        Let new rows have higher ids than `id`, and than `last`, the highest that the table has had.
+        Make the table's sequence continue after this id. Returns False if the database has no sequences.
         """
-        if id > last:  # a row that is deleted again needs no ALTER privilege
-            required = [column for column in table.c if not column.nullable]
-            blank = {c.name: EARLIEST if isinstance(c.type, Instant) else c.type.python_type() for c in required}
-            connection.execute(sa.insert(table).values(blank | {"id": id}))
-            connection.execute(sa.delete(table).where(table.c.id == id))
+        return False
 
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         """

@@ -403,9 +403,10 @@ class PostgreSQL(Database):
                 return None
         return f"SELECT setval('{connection.scalar(sa.select(sequence))}', {used})"
 
-    def raise_id_counter(self, connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
-        if id or last:
-            connection.execute(sa.select(sa.func.setval(_sequence(connection, table), max(id, last))))
+    def set_id_sequence(self, connection: sa.Connection, table: sa.Table, last: int) -> bool:
+        if last:
+            connection.execute(sa.select(sa.func.setval(_sequence(connection, table), last)))
+        return True
 
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
