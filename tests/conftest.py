@@ -6,7 +6,8 @@ restricts them, SQLQUEUE_TEST_REQUIRE=postgresql,mysql turns a missing one into 
 restricts one test. A test that stops a server or changes its settings is marked `own_server`: others may use the common one meanwhile.
 
 A test that is not about locks, transactions or SQL that differs is marked `any_database`. It runs on the first database, and its other
-runs are marked `nightly` here. `databases` and `every_database` win over that mark.
+runs are marked `nightly` here. `databases` and `every_database` win over that mark. A `sampled` test runs each value of each
+parameter, the database included, and its other combinations are marked `nightly` too.
 
 Tests that are `slow`, or use a database server or one of `INTEGRATION_FIXTURES`, are marked `integration` here, and plain `nox` leaves them
 out. Any other test that starts a process or is expensive sets that mark itself.
@@ -29,6 +30,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
+from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
 
@@ -122,6 +124,8 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.nodeid.partition("::")[0])  # all processes must have the same order
+    for item in left_out(items):
+        item.add_marker(pytest.mark.nightly)
     yield
 
 
