@@ -154,6 +154,7 @@ def test_steps_and_signals_are_copied_there_and_back_and_new_steps_get_new_ids(u
         assert store_step_and_signal(target, job_id=last + 1) == (last := last + 1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("reference", ["job_id", "awaited_by", "batch_id"])
 def test_ids_that_only_a_step_or_a_signal_remembers_are_not_used_again(url, fresh_database, reference):
     store_step_and_signal(url, **{reference: 500})

@@ -35,6 +35,7 @@ def deploy(queue, engine, monkeypatch):
         app.close()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("where", ["job", "link", "schedule"])
 def test_doctor_names_a_missing_key_before_any_worker_has_met_it(deploy, where):
     app, job = deploy(OLD)

@@ -7,7 +7,7 @@ import pytest
 from sqlqueue import Queue, batch, chain
 from tests.support.releases import TODAY
 
-pytestmark = pytest.mark.compatibility
+pytestmark = [pytest.mark.compatibility, pytest.mark.any_database]
 
 WORK = """
 import os, sqlqueue

@@ -47,7 +47,7 @@ def flows(release, function, url):
     return json.loads(release.python("-c", code, url=url))
 
 
-@pytest.mark.parametrize("tables", ["old tables", "new tables"])
+@pytest.mark.parametrize("tables", [pytest.param("old tables", marks=pytest.mark.any_database), "new tables"])
 def test_today_finishes_what_a_release_has_begun(fresh_database, release, tables):
     url = fresh_database.url
     release.sqlqueue("migrate", url=url)

@@ -24,6 +24,7 @@ queue.drain()
 """
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("release", ["0.3", "0.4", "0.5"])
 def test_it_runs_nothing_beside_the_series_and_continues_it_in_order_when_its_worker_has_died(fresh_database, built, release):
     def older_worker():
@@ -61,6 +62,7 @@ sqlqueue.Worker(sqlqueue.Queue(os.environ["SQLQUEUE_URL"]), queues=["other"]).ru
 """
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("options", [{"limit": 1}, {"ordered_by": "key"}], ids=["limit", "order"])
 def test_no_series_forms_while_a_worker_of_0_2_is_listed(fresh_database, built, options):
     """That release takes a turn or slot whose first job is gone for free."""

@@ -10,7 +10,7 @@ from tests.support.releases import TODAY
 from tests.support.stepped import SteppedWorker
 from tests.support.steps import count, send, statuses
 
-pytestmark = pytest.mark.compatibility
+pytestmark = [pytest.mark.compatibility, pytest.mark.any_database]
 
 OLD = """
 import os, sqlqueue

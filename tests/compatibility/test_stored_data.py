@@ -14,7 +14,7 @@ from alembic.config import Config
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
 from sqlqueue.migrations import recorded_version
-from tests.compatibility.cases import CASES
+from tests.compatibility.cases import CASES, LAST_IN_GATE
 from tests.compatibility.stored import PROBED
 from tests.support.installing import Project, connect, difference, table_names, tables_of
 from tests.support.releases import RELEASES, ROOT, TODAY
@@ -89,6 +89,7 @@ def test_the_last_release_runs_on_the_newest_tables(fresh_database, built):
     assert_finishes(last, url, create_and_fill(last, url))
 
 
+@pytest.mark.sampled
 def test_install_upgrades_an_alembic_project_and_its_history_replays(fresh_database, release, tmp_path):
     url, project = fresh_database.url, Project(tmp_path / "shop")
     config = project.config(url)
@@ -173,7 +174,8 @@ def test_tables_that_were_made_without_alembic_are_left_to_install_by_autogenera
     assert_whole(url, filled)
 
 
-@pytest.mark.parametrize("name", CASES[1:])
+@pytest.mark.sampled
+@pytest.mark.parametrize("name", LAST_IN_GATE)
 @pytest.mark.parametrize("tables", ["old tables", "new tables"])
 def test_order_limits_and_exactly_once_hold_with_old_and_new_workers_together(fresh_database, built, name, tables):
     url, fleet = fresh_database.url, (built(name), TODAY)

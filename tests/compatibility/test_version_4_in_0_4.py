@@ -9,7 +9,7 @@ from tests.support.installing import describe, run_script
 from tests.support.releases import TODAY
 from tests.support.table_versions import NEW_TABLES, ask, store_step_and_signal, version_of
 
-pytestmark = pytest.mark.compatibility
+pytestmark = [pytest.mark.compatibility, pytest.mark.any_database]
 
 
 def test_its_producers_workers_and_commands_work_and_leave_the_new_tables_alone(fresh_database, built):

@@ -47,6 +47,8 @@ from tests.support.rows import (
 )
 from tests.support.servers import Database
 
+pytestmark = pytest.mark.sampled
+
 QUEUES = ("default",)
 
 

@@ -13,7 +13,7 @@ from tests.support.internals import claim_as_worker, consumer_of, finder, lanes,
 from tests.support.plans import pages_read
 from tests.support.rows import put, put_each
 
-pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+pytestmark = [pytest.mark.databases("postgresql", "mysql", "mariadb"), pytest.mark.sampled]
 
 SEARCH_TIME = 1.0
 

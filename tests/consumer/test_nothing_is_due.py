@@ -14,6 +14,8 @@ from tests.support.rows import Trap, at_commit, at_statement, driver_of, holding
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push, work_off
 
+pytestmark = pytest.mark.sampled
+
 
 def claim_one(queue):
     deliveries = queue.claim()

@@ -16,7 +16,7 @@ from tests.support.failover import WRITE, demote, work_off_without_delays
 from tests.support.internals import own_database
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, working
 
-pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+pytestmark = [pytest.mark.databases("postgresql", "mysql", "mariadb"), pytest.mark.sampled]
 
 ASYNC_DRIVERS = {"postgresql": ("asyncpg", "psycopg"), "mysql": ("asyncmy", "aiomysql")}
 

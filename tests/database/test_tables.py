@@ -20,6 +20,7 @@ from tests.support.servers import Database
 from tests.support.workers import PATIENCE
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("prefix", ["order", "work queue", "Select", "a-b_", "", "group "])
 def test_odd_prefixes_work_from_creation_to_removal(prefix: str, fresh_database: Database) -> None:

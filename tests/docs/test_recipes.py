@@ -470,6 +470,7 @@ except InterruptedError:
 """
 
 
+@pytest.mark.any_database
 def test_the_transaction_manager_of_pyramid_commits_jobs(follow: Callable[[str], Recipe], fresh_database: Database) -> None:
     pyramid = follow("pyramid.md")
     pyramid.write("production.ini", f"[app:main]\nuse = call:shop:main\nsqlalchemy.url = {fresh_database.url.replace('%', '%%')}\n")

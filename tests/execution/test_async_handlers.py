@@ -194,6 +194,7 @@ def test_generators_and_sessions_are_refused() -> None:
 # --- how they end
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("how", ["raised", "returned"])
 @pytest.mark.parametrize(("outcome", "status"), [(Release(3600), "released"), (Fail("no"), "failed"), (Discard(), "discarded")])

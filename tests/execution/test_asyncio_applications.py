@@ -24,7 +24,7 @@ from tests.support.workers import Gate, change, eventually, jobs
 
 __all__ = ["open_shop"]  # a fixture
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.sampled]
 
 
 on_sqlite = pytest.mark.databases("sqlite")

@@ -80,6 +80,7 @@ def backfill(queue: Queue, kind: str, before_checkpoint: Callable[[JobContext, i
     queue.job(name="backfill")({"plain": plain, "async": plain_async}.get(kind, run_async if "async" in kind else run))
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", ["plain", "async", *TRANSACTIONAL])
 def test_a_job_resumes_after_a_shutdown_a_retry_and_a_retry_by_hand(shop: Queue, written: Written, kind: str) -> None:
@@ -126,6 +127,7 @@ def test_a_job_that_is_not_ours_ends_at_its_checkpoint(shop: Queue, observer: En
         assert connection.scalar(sa.select(table.c.checkpoint)) == "1"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("event", ["before_commit", "after_commit"])
 def test_a_handler_that_swallows_a_failed_checkpoint_neither_skips_nor_repeats_a_page(shop: Queue, written: Written, event: str) -> None:
     @shop.job(name="careless")
@@ -158,6 +160,7 @@ def test_no_page_is_committed_after_the_timeout(shop: Queue, written: Written) -
     assert (shop.failed.get(id).reason, written()) == ("timed_out", [])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("pages", "runs"), [(lambda cursor: [cursor + 1], 6), (lambda cursor: [1, 2], 2), (lambda cursor: [], 2)])
 def test_deaths_use_up_attempts_only_while_the_job_gets_no_further(queue: Queue, pages: Callable[[int], list[int]], runs: int) -> None:
     @queue.job(name="long", max_attempts=2)
@@ -312,6 +315,7 @@ async def test_a_context_that_a_test_makes_keeps_its_cursor_in_memory() -> None:
     assert stopping.cursor == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["session", "connection"])
 def test_drain_interrupts_at_every_checkpoint_inside_a_test_s_transaction(
     queue: Queue, engine: Engine, written: Written, kind: str

@@ -18,7 +18,7 @@ from sqlqueue.testing import Clock
 from tests.support.chunks import drain_all, push, recorder
 from tests.support.workers import failures, jobs, work_off
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.sampled]
 
 once = pytest.mark.databases("sqlite")
 

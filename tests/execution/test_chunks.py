@@ -99,6 +99,7 @@ def test_a_chunk_is_bounded_in_bytes(queue):
     assert max(sizes) <= 4 * 2**20
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("bad", [{61}, {0, 1, 2, 15, 99}], ids=["one", "five"])
 def test_bad_items_fail_alone_and_the_writes_of_the_others_commit_once(queue, observer, bad):
     @queue.chunked(name="write", size=20, max_attempts=1)
@@ -225,6 +226,7 @@ def test_consecutive_jobs_of_a_key_travel_together_up_to_another_job(queue):
     assert record.calls == [[0, 1, 2, 3], [4, 5], 6, [7, 8]]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("blocked", [0, 1, 9])
 def test_younger_items_overtake_another_job_in_one_chunk_at_most(queue, blocked):
     record = recorder(queue, size=4)

@@ -81,6 +81,7 @@ def test_echo_shows_the_statement(queue, caplog):
     assert fences(caplog.messages) == 2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("target", ["all engines", "engine", "connection"])
 @pytest.mark.parametrize("name", ["before_cursor_execute", "after_cursor_execute"])
 def test_tracing_sees_the_statement_with_its_context(queue, engine, name, target):
@@ -104,6 +105,7 @@ def test_tracing_sees_the_statement_with_its_context(queue, engine, name, target
     assert fences(seen) == 2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("hook", ["listener", "subclass"])
 def test_a_hook_in_the_dialect_sees_the_statement_with_its_context(queue, engine, hook):
     seen = []

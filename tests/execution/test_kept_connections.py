@@ -148,6 +148,7 @@ def test_what_a_raw_cursor_writes_after_the_commit_is_rolled_back(run, effects):
     assert effects() == ["written"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["checkout", "reset", "checkin"])
 @pytest.mark.parametrize("target", ["own pool", "all pools"])
 def test_listeners_of_the_pool_run_for_each_job(run, own_engine, name, target):
@@ -195,6 +196,7 @@ def test_after_a_disconnect_the_next_job_gets_a_new_connection(run, own, observe
     assert run(lose_both, nothing) == {"retrying": 1, "done": 1}
 
 
+@pytest.mark.sampled
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 @pytest.mark.parametrize("shrinks", [False, True])
 def test_after_a_pause_a_connection_that_the_server_has_closed_is_replaced(run, own, observer, clock, shrinks):

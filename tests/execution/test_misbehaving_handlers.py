@@ -341,6 +341,7 @@ def in_a_circle(engine: Engine, connection: sa.Connection) -> Callable[[], None]
     return collect
 
 
+@pytest.mark.sampled
 @pytest.mark.every_database
 @pytest.mark.integration
 @pytest.mark.parametrize("leave", [in_hand, in_the_pool, in_a_circle])

@@ -40,7 +40,7 @@ from tests.support.servers import Database
 from tests.support.sites import Site, site_on
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, push, work_off_in_threads, working
 
-pytestmark = pytest.mark.any_database
+pytestmark = [pytest.mark.any_database, pytest.mark.sampled]
 
 SHORT = 0.05
 SECRET = "hunter2"

@@ -109,6 +109,7 @@ def test_what_the_handler_writes_is_committed_with_the_job(queue: Queue, observe
     assert jobs(observer, queue) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("error", [ValueError("no"), Strange("no"), SystemExit(3)])
 def test_a_handler_that_raises_has_written_nothing(queue: Queue, kind: Any, observer: Engine, effects: Any, error: BaseException) -> None:
     queue.job(name="next")(lambda: None)
@@ -138,6 +139,7 @@ def test_on_its_last_attempt_it_fails_and_has_written_nothing(queue: Queue, obse
     assert effects() == []
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("how", ["raised", "returned"])
 @pytest.mark.parametrize(
@@ -158,6 +160,7 @@ def test_another_outcome_rolls_back_whether_raised_or_returned(
     assert effects() == []
 
 
+@pytest.mark.sampled
 def test_one_statement_beside_the_handler_s_own_where_nothing_gets_in_the_way(
     queue: Queue, kind: Any, engine: Engine, effects: Any
 ) -> None:
@@ -274,6 +277,7 @@ def test_what_was_left_in_a_scoped_session_is_not_committed(queue: Queue, engine
     assert effects() == ["written"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("made", [scoped_session, object])
 def test_a_factory_may_make_a_scoped_session_and_nothing_that_is_no_session(
     queue: Queue, engine: Engine, observer: Engine, effects: Any, made: Any
@@ -379,6 +383,7 @@ def test_a_direct_call_passes_on_what_it_is_given(queue: Queue, engine: Engine) 
         assert seen == [(session, 1), (1, session, 2), (1, session, 3)]
 
 
+@pytest.mark.sampled
 def test_a_session_in_autocommit_is_refused_and_writes_nothing(
     queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -412,6 +417,7 @@ def test_a_session_on_another_database_cannot_complete_the_job(
 # --- the fence -----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 def test_a_job_that_somebody_else_holds_by_now_takes_no_effect(
     queue: Queue, kind: Any, observer: Engine, engine: Engine, effects: Any
 ) -> None:
@@ -435,6 +441,7 @@ def after_a_conflict(queue: Queue) -> None:
     queue.release(delivery, error="SerializationFailure")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("gone", ["stolen", "deleted"])
 def test_a_job_that_is_not_ours_before_it_starts_does_not_run_where_its_row_is_locked_first(
     queue: Queue, observer: Engine, effects: Any, gone: str
@@ -635,12 +642,14 @@ def at_its_commit(queue: Queue, kind: Any, engine: Engine, trap: Trap) -> dict[s
     return counts
 
 
+@pytest.mark.sampled
 def test_a_conflict_at_the_commit_is_run_again(queue: Queue, kind: Any, engine: Engine, effects: Any) -> None:
     make = next(iter(conflicts(engine).values()))
     assert at_its_commit(queue, kind, engine, Trap(raising_at_commit(make))) == {"retrying": 1, "done": 1}
     assert effects() == ["written"]
 
 
+@pytest.mark.sampled
 def test_a_commit_whose_answer_was_lost_is_done_and_not_run_again(
     queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any
 ) -> None:
@@ -649,11 +658,13 @@ def test_a_commit_whose_answer_was_lost_is_done_and_not_run_again(
     assert jobs(observer, queue) == []
 
 
+@pytest.mark.sampled
 def test_a_commit_that_was_lost_is_run_again(queue: Queue, kind: Any, engine: Engine, effects: Any) -> None:
     assert at_its_commit(queue, kind, engine, Trap(lose)) == {"retrying": 1, "done": 1}
     assert effects() == ["written"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("when", ["before_commit", "after_commit"])
 def test_a_listener_that_raises_at_the_commit_does_not_hide_what_it_did(
     queue: Queue, engine: Engine, observer: Engine, effects: Any, when: str
@@ -694,6 +705,7 @@ def test_a_transaction_that_is_still_open_on_the_server_is_waited_for(queue: Que
 # --- what a handler does to its session ----------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 def test_what_it_commits_itself_stays_and_the_rest_is_committed_with_the_job(
     queue: Queue, kind: Any, observer: Engine, effects: Any
 ) -> None:
@@ -711,6 +723,7 @@ def test_what_it_commits_itself_stays_and_the_rest_is_committed_with_the_job(
     assert jobs(observer, queue) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("way", ["rollback", "close"])
 def test_what_it_rolls_back_is_gone_and_the_rest_is_committed_with_the_job(queue: Queue, observer: Engine, effects: Any, way: str) -> None:
     def handler(session: Session) -> None:
@@ -770,6 +783,7 @@ def test_a_savepoint_that_is_rolled_back_takes_only_its_part(queue: Queue, obser
     assert effects() == ["outer"]
 
 
+@pytest.mark.sampled
 @pytest.mark.databases("mysql", "mariadb")
 def test_a_deadlock_that_is_swallowed_does_not_complete_a_job_that_is_half_done(
     queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any

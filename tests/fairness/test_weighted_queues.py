@@ -79,6 +79,7 @@ def test_a_queue_whose_jobs_are_not_prefetched_gets_its_share(queue, ran, once):
     assert 73 <= ran[:100].count("high") <= 77
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.every_database
 @pytest.mark.parametrize("option", ["ordered_by", "fair_by"])

@@ -39,6 +39,8 @@ from tests.support.internals import own_database, sweep_keys, tables_of
 from tests.support.rows import before_each, holding, lock_of
 from tests.support.workers import PATIENCE, change, failures, jobs, make_due, work_off
 
+pytestmark = pytest.mark.sampled
+
 once = pytest.mark.databases("sqlite")
 OLD, NEW, OTHER = key(1), key(2), key(3)
 Secret = Annotated[str, Sensitive]

@@ -453,6 +453,7 @@ def test_each_delivery_has_one_final_event(
         assert told.delay == 7.0
 
 
+@pytest.mark.sampled
 @pytest.mark.every_database
 @pytest.mark.parametrize("handler", [lambda session: None, lambda session: 1 / 0], ids=["done", "raises"])
 def test_a_transactional_handler(queue: Queue, observer: Engine, handler: Callable[[Session], Any]) -> None:
@@ -508,6 +509,7 @@ def slow_job(queue: Queue, kind: str) -> sqlqueue.Job[..., None]:
     return queue.job(name="slow", timeout=0.1, backoff=Fixed(60))(handlers[kind])
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("run", [work_off_in_threads, Queue.drain], ids=["worker", "drain"])
 @pytest.mark.parametrize("kind", ["sync", "async", "transactional"])

@@ -39,7 +39,7 @@ from tests.support.rows import holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
-pytestmark = pytest.mark.any_database
+pytestmark = [pytest.mark.any_database, pytest.mark.sampled]
 
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 

@@ -13,7 +13,7 @@ from sqlqueue.testing import Clock
 from tests.support.rows import jobs_in
 from tests.support.stepped import SteppedWorker
 
-pytestmark = pytest.mark.any_database
+pytestmark = [pytest.mark.any_database, pytest.mark.sampled]
 
 
 @pytest.fixture(params=["plain", "async", "transactional"])

@@ -34,6 +34,8 @@ from tests.support.installing import (
 from tests.support.internals import OFFLINE_URLS, POSTGRESQL_STORAGE, Tables, build_tables
 from tests.support.servers import Database
 
+pytestmark = pytest.mark.sampled
+
 PREFIXES = ["order", "work queue", "Select", "a-b_", ""]
 
 

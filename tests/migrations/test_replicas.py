@@ -16,6 +16,7 @@ from tests.support.table_versions import create_version_1
 from tests.support.workers import PATIENCE, Gate, eventually
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("before", [0, 1])
 @pytest.mark.parametrize("level", [None, "SERIALIZABLE", "AUTOCOMMIT"])

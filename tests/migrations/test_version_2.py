@@ -45,6 +45,7 @@ def shape_of(metadata):
     }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("state", ["recorded", "not recorded", "after create_all"])
 def test_jobs_run_fail_and_are_retried_on_version_1_and_after_the_migration(url, state, caplog):
     if state == "not recorded":
@@ -134,6 +135,7 @@ def test_pushes_go_on_while_the_migration_waits_for_an_open_transaction(url, cap
     assert_migrated(url)
 
 
+@pytest.mark.any_database
 def test_install_writes_the_next_revision(fresh_database, tmp_path):
     url, project = fresh_database.url, Project(tmp_path / "shop")
     config, first = project.config(url), write_revision(Queue(), project.directory).path

@@ -85,6 +85,7 @@ def test_the_printed_sql_upgrades_version_2(url):
     assert_migrated(url)
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("begins", ["connect()", "begin()"], ids=["Alembic's transaction", "the project's transaction"])
 def test_install_writes_a_revision_that_goes_up_and_down(fresh_database, tmp_path, begins):

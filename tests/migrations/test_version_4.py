@@ -31,6 +31,7 @@ def url(fresh_database):
     return create_version(fresh_database.url, 3)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("state", ["recorded", "not recorded", "after create_all"])
 def test_jobs_run_on_version_3_and_after_the_migration(url, state, caplog):
     if state == "not recorded":
@@ -98,6 +99,7 @@ def test_each_earlier_version_is_upgraded_to_what_the_schema_says(fresh_database
     assert_migrated(url)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("version", [1, 2])
 def test_the_tables_that_create_all_adds_do_not_make_older_versions_pass_for_version_4(fresh_database, version):
     url = create_version(fresh_database.url, version)

@@ -34,7 +34,6 @@ ENDINGS = {"complete": None, "discard": Discard, "release": ValueError, "hand ba
 """What a handler raises, by the settlement that follows."""
 SOME = 3 + len(KEYS)
 SETTINGS = settings(
-    max_examples=25,
     stateful_step_count=30,
     deadline=None,
     derandomize=True,
@@ -427,11 +426,12 @@ def _counts(queue: str, jobs: Iterable[Job]) -> tuple[str, int, int, int, int]:
 
 
 @pytest.mark.slow
-def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine) -> None:
+@pytest.mark.parametrize("runs", [12, pytest.param(25, marks=pytest.mark.nightly)])
+def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine, runs: int) -> None:
     looking = engine.execution_options(isolation_level="AUTOCOMMIT")
     handlers = Handlers(engine.url.render_as_string(hide_password=False))
     try:
-        run_state_machine_as_test(lambda: QueueMachine(queue, looking, handlers), settings=SETTINGS)  # type: ignore[arg-type]  # any function that makes one
+        run_state_machine_as_test(lambda: QueueMachine(queue, looking, handlers), settings=settings(SETTINGS, max_examples=runs))
     finally:
         for one in (queue, *handlers.queues.values()):
             one.close()

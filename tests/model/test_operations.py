@@ -47,8 +47,9 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
 
 
 @pytest.mark.slow
-def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None]) -> None:
-    explore("fixed", runs=6, operations=10)
+@pytest.mark.parametrize("runs", [3, pytest.param(6, marks=pytest.mark.nightly)])
+def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None], runs: int) -> None:
+    explore("fixed", runs=runs, operations=10)
 
 
 @pytest.mark.nightly

@@ -82,6 +82,7 @@ class Fleet:
         assert not rules or self.in_force() in rules, "the rule of a running worker has resumed"
 
 
+@pytest.mark.any_database
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 10))])
 def test_each_due_time_is_pushed_once_or_logged_as_skipped(queue, engine, observer, caplog, seed):

@@ -84,6 +84,7 @@ def run(databases: dict[str, Database], seed: str, number: int, operations: int)
             shard.check_end()
 
 
+@pytest.mark.any_database
 @pytest.mark.slow
 def test_each_shard_keeps_the_guarantees_whatever_happens_on_the_others(databases: dict[str, Database], server: Server) -> None:
     for number in FIXED_RUNS[server.name]:

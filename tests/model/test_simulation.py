@@ -16,7 +16,7 @@ from tests.support.internals import FairLane, keeping, search
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
 """About a minute's worth for each database."""
-GATE_SEEDS = 7
+GATE_SEEDS = 4
 """So many of them run in the gate on a server. `nightly` runs them all."""
 MORE_SEEDS = 20
 """Any change to the worker changes what a seed does. The next ones are run for as long as a situation is missing."""

@@ -16,6 +16,8 @@ from tests.support.network import Network
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
 
+pytestmark = pytest.mark.sampled
+
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
 

@@ -67,6 +67,7 @@ def cut_claim(database, queue):
         roll_back()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "options"), [("limited", {}), ("ordered", {"ordered_by": "a"})])
 def test_only_the_jobs_of_that_key_wait(queue, observer, runs, cut_claim, name, options, caplog):
     push(queue, name, **options)

@@ -24,7 +24,7 @@ from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, work_off, working
 
-pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+pytestmark = [pytest.mark.databases("postgresql", "mysql", "mariadb"), pytest.mark.sampled]
 
 PAY = sa.text("UPDATE silent_accounts SET balance = balance + 1")
 DRIVERS = {

@@ -102,6 +102,7 @@ def test_a_job_whose_row_it_has_locked_runs_elsewhere(database, queue, observer,
     assert (attempts, account()) == ([2], 1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("sign", ["a heartbeat", "a lease", "a session in use", "an outage that has just ended"])
 def test_its_transaction_is_left_alone_while_there_is_a_sign_of_life(database, queue, observer, account, attempts, sign):
     with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
@@ -224,6 +225,7 @@ def test_the_sessions_of_others_are_never_ended(database, queue, engine, observe
         assert stranger.scalar(sa.select(1)) == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("deregisters", [True, False])
 def test_the_application_gets_no_connection_with_the_mark_of_a_worker_that_could_not_deregister(queue, engine, deregisters):
     used = []

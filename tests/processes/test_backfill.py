@@ -29,6 +29,7 @@ def users(queue: Queue, observer: Engine) -> Iterator[None]:
     USERS.drop(observer)
 
 
+@pytest.mark.any_database
 @pytest.mark.usefixtures("users")
 @pytest.mark.parametrize(
     ("rows", "stops"), [pytest.param(2000, 2, marks=pytest.mark.slow), pytest.param(100_000, 20, marks=pytest.mark.nightly)]

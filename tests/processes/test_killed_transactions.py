@@ -65,6 +65,7 @@ def assert_unlocked(observer, stock):
         assert connection.scalar(sa.select(stock).where(stock.c.amount == 5).with_for_update()) == 5
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("how", "pages"), [("cancel", 0), ("cancel", 1), ("shutdown", 0)])
 def test_the_statement_of_a_killed_handler_ends(host, observer, stock, how, pages):
     id = host.push("hang", {"pages": pages})

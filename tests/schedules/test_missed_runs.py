@@ -11,6 +11,8 @@ from tests.support.internals import scheduler_of
 from tests.support.schedules import at, look, pushed_times, waiting
 from tests.support.table_versions import create_version_1
 
+pytestmark = pytest.mark.sampled
+
 
 def application(engine, *cron, job="a", **options):
     queue = Queue(engine)

@@ -18,6 +18,8 @@ from tests.support.apps import sharded_shop as shop
 from tests.support.apps.sharded_shop import Note, notes, sharded_sessions
 from tests.support.workers import PATIENCE, eventually, working
 
+pytestmark = pytest.mark.sampled
+
 FACTORIES = {
     "none": lambda engines: None,
     "unbound": lambda engines: sessionmaker(),

@@ -57,6 +57,7 @@ ENDINGS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_nobody_waits_for_ever(shop, app, queue, observer, listen, ending):
     end, error, failures = ENDINGS[ending]

@@ -53,6 +53,7 @@ async def async_engine(database):
 OPENERS = {"session": Session, "scoped": lambda engine: scoped_session(sessionmaker(engine)), "connection": lambda engine: engine.connect()}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", OPENERS)
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 def test_a_send_joins_until_the_transaction_ends(any_send, sent, queue, engine, kind, end):
@@ -177,6 +178,7 @@ def test_joining_refuses_what_is_no_session():
         pass
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 async def test_a_send_joins_an_async_session_without_await(any_send, sent, queue, async_engine, caplog, end):
     committed = []

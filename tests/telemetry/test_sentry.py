@@ -23,6 +23,7 @@ def message(event: dict[str, Any]) -> str:
     return event["logentry"]["message"].replace("%d", "%s").replace("%g", "%s") % tuple(event["logentry"]["params"] or ())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["plain", "async", "isolated"])
 @pytest.mark.parametrize("has_handlers", [False, True])
 def test_each_run_has_its_own_scope_and_its_error_is_reported_in_it_once(host: Host, name: str, has_handlers: bool) -> None:

@@ -122,6 +122,7 @@ def _moments(observer: Engine, queue: Queue) -> dict[tuple[Any, str], Any]:
     return found
 
 
+@pytest.mark.sampled
 @pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["session", "connection"])
 def test_time_goes_by_in_the_test_s_own_transaction_only(
@@ -255,6 +256,7 @@ def schedule(request, queue, tick):
     return add
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", ["cron", "time zone", "interval"])
 @pytest.mark.parametrize("earlier", [0, 5.5], ids=["", "set after an advance"])

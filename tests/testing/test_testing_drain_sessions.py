@@ -24,6 +24,8 @@ from tests.support.producers import ORDERS, Order, make_orders, order_ids, use_b
 from tests.support.rows import failed_in, jobs_in, keys_in
 from tests.support.servers import Database
 
+pytestmark = pytest.mark.sampled
+
 
 class ShopSession(Session):
     pass

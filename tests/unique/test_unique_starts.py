@@ -81,6 +81,7 @@ def later(context: JobContext) -> Iterator[None]:
     yield
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("middleware", [later, RateLimited(1, per=3600)], ids=["own", "built in"])
@@ -158,6 +159,7 @@ def test_what_is_pushed_while_the_handler_reads_makes_another_run(queue: Queue, 
     assert key_names(observer, queue) == []
 
 
+@pytest.mark.sampled
 @servers_only
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_job_does_not_start_while_a_duplicate_of_it_is_pushed(queue: Queue, engine: Engine, observer: Engine, kind: str) -> None:
@@ -247,6 +249,7 @@ def test_a_key_that_is_kept_for_a_time_is_taken_for_the_rest_of_it(queue: Queue,
     assert job_ids(observer, queue) == [pushed[1].id]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("trouble", ["a conflict", "no answer to the COMMIT"])
 def test_trouble_at_the_start_passes(queue: Queue, engine: Engine, observer: Engine, trouble: str) -> None:
     pushed: list[Pushed] = []
@@ -292,6 +295,7 @@ def test_only_a_job_that_holds_its_key_until_then_writes_down_its_start(queue: Q
 # --- all at once ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("conflict", ["keep", "replace"])

@@ -120,6 +120,7 @@ def test_a_worker_deletes_expired_keys_while_all_of_its_slots_are_busy(observer:
     assert worker.run() == {"done": 1}
 
 
+@pytest.mark.any_database
 def test_trouble_with_expired_keys_is_not_the_workers(observer: Engine, queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
     write_keys(observer, queue, ["once:a"], expired_for=60)
     trouble = Trap(raising(lambda: sa.exc.TimeoutError("made up")))

@@ -20,6 +20,8 @@ from tests.support.rows import jobs_in, keys_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import expire
 
+pytestmark = pytest.mark.sampled
+
 
 def key_of(context):
     return context.arguments["key"]

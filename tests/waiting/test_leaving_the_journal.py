@@ -85,6 +85,7 @@ def test_a_copy_keeps_to_a_rate(source, fresh_database, tmp_path):
         assert ask(new, 4, seconds=20, burst=10) == [True, True, True, False]
 
 
+@pytest.mark.sampled
 @postgresql
 @one_at_a_time
 @pytest.mark.parametrize("way", ["online", "as a script"])
@@ -108,6 +109,7 @@ def test_a_downgrade_leaves_nothing_forwarded(source, snapshot, fresh_database, 
         assert finish(older, claim(older)) == pushed[1:]
 
 
+@pytest.mark.sampled
 @one_at_a_time
 def test_a_worker_restores_the_forwarded_rows_that_an_earlier_release_has_copied(queue, observer, options):
     ran, tables = [], tables_of(queue)

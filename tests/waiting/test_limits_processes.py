@@ -88,6 +88,7 @@ def test_jobs_keep_to_their_rate_their_locks_and_their_limits(fleet: Fleet) -> N
     keep_to_their_limits(fleet, rated=400, others=60, keys=10)
 
 
+@pytest.mark.any_database
 def test_async_jobs_keep_to_them_too(fleet: Fleet) -> None:
     keep_to_their_limits(fleet, "_async", rated=400, others=100, keys=15, limited_keys=6)
 
@@ -154,6 +155,7 @@ def most_at_once(runs: list[dict[str, Any]]) -> int:
     return most
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("blow", "job"),
     [

@@ -33,6 +33,8 @@ from tests.support.rows import (
 )
 from tests.support.stepped import SteppedWorker
 
+pytestmark = pytest.mark.sampled
+
 LENGTH, LEASE = 25, 60
 SERVERS = ("postgresql", "mysql", "mariadb")
 ONLY_TURNS, ONLY_LIMITS = (pytest.mark.parametrize("kind", [kind]) for kind in ("ordered_by", "limit"))

@@ -48,6 +48,7 @@ def shop(queue: Queue, engine: Engine) -> SimpleNamespace:
     return SimpleNamespace(mail=mail, hung=hung, behind=behind, backlog=fill(engine, queue, "jobs", MANY))
 
 
+@pytest.mark.any_database
 @pytest.mark.slow
 def test_the_questions_get_true_answers_within_three_clicks(page: Page, queue: Queue, shop: SimpleNamespace, database: Database) -> None:
     # One test, because filling the tables takes most of its time.

@@ -88,6 +88,7 @@ def test_a_kept_job_has_the_time_of_its_handler_and_its_last_progress(queue: Que
     assert queue.lookup(ids[0]).seconds <= took[ids[0]] + 0.002  # SQLite's clock has milliseconds
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_secret", [False, True])
 def test_a_limit_is_named_with_its_key_and_its_holders(queue: Queue, is_secret: bool) -> None:
     gate = Gate()

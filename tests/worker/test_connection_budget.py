@@ -23,7 +23,7 @@ from tests.support.workers import PATIENCE, Gate, eventually, failures, held_at,
 
 __all__ = ["account"]  # a fixture
 
-pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+pytestmark = [pytest.mark.databases("postgresql", "mysql", "mariadb"), pytest.mark.sampled]
 
 
 def push_named(queue, name, count=1, **options):

@@ -27,6 +27,7 @@ def prefetch_all(worker):
     assert worker.services.slots.busy > worker.worker.concurrency
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seconds", [20, 280])
 def test_within_the_lease_no_prefetched_job_that_has_started_runs_again(queue, runs, seconds):
     with SteppedWorker(queue, lease=300) as worker:

@@ -145,6 +145,7 @@ HUGE_ERRORS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("is_async", [False, True])

@@ -23,7 +23,7 @@ from tests.support.rows import Trap, at_commit, claims_commit, moment_of, put
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, held_at, jobs, push, working
 
-pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+pytestmark = [pytest.mark.any_database, pytest.mark.integration, pytest.mark.sampled]
 
 SLOW = 0.2
 SLOTS = {"concurrency": 2, "async_concurrency": 2}

@@ -72,6 +72,7 @@ def test_a_fault_between_the_claim_and_the_handler_costs_no_attempt(queue, obser
     assert sound == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("where", [("Settler", "step"), ("LeaseRenewer", "step"), ("Claimer", "step")], ids=".".join)
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_job_that_waits_in_its_middleware_is_returned_and_does_not_start(queue, observer, monkeypatch, where, is_async):

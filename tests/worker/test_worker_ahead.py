@@ -185,6 +185,7 @@ def test_rows_of_a_thousand_single_attempts_are_not_put_back_and_forth(queue: Qu
     assert len(seen) < 300
 
 
+@pytest.mark.sampled
 @pytest.mark.every_database
 @pytest.mark.parametrize(
     ("row", "options", "others"),

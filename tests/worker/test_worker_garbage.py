@@ -140,6 +140,7 @@ def with_session(session: Session, number: int):
     assert session.is_active
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("options", [{}, {"timeout": 60}], ids=["", "timeout"])
 @pytest.mark.parametrize("handler", [plain, plain_async, with_context, with_session, chunk, chunk_async])
 def test_every_kind_of_job_leaves_memory_without_the_collector(queue, uncollected, handler, options):

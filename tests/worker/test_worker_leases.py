@@ -38,6 +38,8 @@ from tests.support.rows import Trap, at_commit, at_statement, claims_commit, con
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, held_at, jobs, push, work_off, working
 
+pytestmark = pytest.mark.sampled
+
 LEASE = 1.0  # the shortest there is
 
 

@@ -23,6 +23,8 @@ from tests.support.internals import DEFAULT_ATTEMPTS, OutcomeWriter, backoff_of,
 from tests.support.rows import listening, unheard
 from tests.support.workers import PATIENCE, change, ends, failures, jobs, make_due, push, work_off, work_off_in_threads
 
+pytestmark = pytest.mark.sampled
+
 
 def raises() -> None:
     raise ValueError("as always")

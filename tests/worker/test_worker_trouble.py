@@ -126,6 +126,7 @@ def test_a_queue_without_a_database() -> None:
 # --- under way
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("busy", [False, True], ids=["idle", "running"])
 def test_tables_that_are_dropped_end_the_worker(fresh_database: Database, busy: bool) -> None:
     engine = create_engine(fresh_database.url)
@@ -264,6 +265,7 @@ def test_a_settlement_that_is_cut_off_is_written_once(queue: Queue, engine: Engi
     assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_pool_that_is_smaller_than_the_concurrency(queue: Queue, database: Database, size: int) -> None:
     small = create_engine(database.url, pool_size=size, max_overflow=0, pool_timeout=PATIENCE, poolclass=sa.pool.QueuePool)

@@ -66,6 +66,7 @@ def test_an_idle_worker_whose_connections_went_dark(far: Queue, queue: Queue, ne
         assert ran.wait(PATIENCE)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("applied", [True, False], ids=["applied", "not-applied"])
 def test_a_settlement_whose_connection_went_dark_is_written_once(
     far: Queue, queue: Queue, network: Network, observer: Engine, applied: bool
@@ -132,6 +133,7 @@ def patient(network: Network, queue: Queue) -> Iterator[Queue]:
     patient.close()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("source", ["url", "engine"])
 def test_a_connection_that_is_silent_for_half_a_minute_is_given_up(database: Database, source: str) -> None:
     """By the kernel: an answer may take its time, but the other end's kernel acknowledges, and answers probes."""

@@ -58,6 +58,7 @@ def test_a_later_link_of_20_megabytes_runs_or_is_refused_with_the_limit(queue, s
     assert queue.pending() == (0 if server.name == "mariadb" else 20)
 
 
+@pytest.mark.any_database
 def test_added_batches_cost_the_same_statements_at_any_depth_up_to_the_limit(queue, monkeypatch):
     monkeypatch.setattr(nesting, "MAX_ADDED_DEPTH", 20)
 

@@ -53,6 +53,7 @@ def test_a_member_that_a_deploy_has_interrupted_goes_on_at_its_cursor(queue, pus
     assert (ending(queue, id), pages) == ("done", list(range(1, 11)))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["released", "raised", "handed back"])
 def test_a_member_whose_handler_has_run_goes_on(queue, push_with, how):
     runs = []
@@ -89,6 +90,7 @@ def test_the_items_of_a_released_chunk_go_on(queue, observer):
     assert (ending(queue, id), calls) == ("done", [[1, 2], [1, 2]])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["died", "released"])
 def test_a_member_that_a_consumer_has_claimed_goes_on(queue, observer, push_with, how):
     id = push_with(queue.job(name="member")(lambda: None).bind())
