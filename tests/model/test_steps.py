@@ -56,6 +56,10 @@ def all_still_wait(connection, tables, keys):
     return dict.fromkeys(keys, "waiting")
 
 
+def insert_nothing(connection, tables, job_id, step, took=0.0):
+    return step
+
+
 def suppress_staleness(*arguments):
     with suppress(StaleDelivery):
         update_own_row(*arguments)
@@ -63,7 +67,7 @@ def suppress_staleness(*arguments):
 
 FAULTS = {
     "steps are not loaded": ("sqlqueue._execution.step_history.load_steps", lambda *arguments: [], "D1"),
-    "a step is not recorded": ("sqlqueue._execution.step_history.insert_step", lambda *arguments, step, **options: step, "D1"),
+    "a step is not recorded": ("sqlqueue._execution.step_history.insert_step", insert_nothing, "D1"),
     "a caught error is not stored": ("sqlqueue._execution.steps.RunSteps._note_error", lambda *arguments: None, "D1"),
     "a stale worker writes": ("sqlqueue._execution.step_history.update_own_row", suppress_staleness, "(C7|D1)"),
     "a signal wakes no job": ("sqlqueue._producer.pusher.wake_receiver", lambda *arguments: None, "D2"),
