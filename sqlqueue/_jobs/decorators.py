@@ -103,7 +103,9 @@ class JobDecorator(Protocol):
     """
 
     @overload
-    def __call__(self, function: TakesValue[V_contra, P, R_co], /) -> JobFunction[P, R_co, P]: ...  # type: ignore[overload-overlap]
+    def __call__(  # type: ignore[overload-overlap]
+        self, function: TakesValue[V_contra, P, R_co], /
+    ) -> JobFunction[P, R_co, P]: ...
     @overload
     def __call__(self, function: TakesContextAndValue[V_contra, P, R_co], /) -> JobFunction[P, R_co, P]: ...
     @overload
