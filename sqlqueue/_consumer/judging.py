@@ -105,7 +105,7 @@ def judge(
     delivery.priority = lane.priority
     delivery.due = row.due
     delivery.created = row.created or row.due
-    delivery.ctid = row.ctid
+    delivery.place = row.ctid
     delivery.fair_key = row.fair_key
     delivery.claimed_at = lease.began
     delivery.lease_seconds = lease.seconds

@@ -111,7 +111,7 @@ class Delivery:
     stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     created: datetime | str | None = field(default=None, repr=False, compare=False)
     """When it was pushed, as the DBAPI driver returns a timestamp."""
-    ctid: str | None = field(default=None, repr=False, compare=False)
+    place: str | None = field(default=None, repr=False, compare=False)
     """Its row's ctid, on PostgreSQL."""
     fair_key: str | None = field(default=None, repr=False, compare=False)
     """Its stored fair key at the time of the claim."""
@@ -126,6 +126,13 @@ class Delivery:
     """Set for the child of a join."""
     clock_offset: float = field(default=0.0, repr=False, compare=False)
     """Seconds that a test's `Clock` has let pass for this job. The dates that it waits for are that much closer."""
+
+    @property
+    def ctid(self) -> str | None:
+        """
+        PostgreSQL's name for `place`, which keeps its name because released constructors take it. Not API.
+        """
+        return self.place
 
     @property
     def is_gated(self) -> bool:

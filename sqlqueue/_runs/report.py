@@ -63,7 +63,7 @@ class RunReport(NamedTuple):
         ctid = self.ctid or delivery.ctid
         unique = delivery.unique and not self.freed_key
         has_steps = delivery.has_steps or self.has_steps
-        return replace(delivery, attempt=attempt, unique=unique, limits=limits, ctid=ctid, has_steps=has_steps)
+        return replace(delivery, attempt=attempt, unique=unique, limits=limits, place=ctid, has_steps=has_steps)
 
 
 NO_REPORT = RunReport()
