@@ -49,6 +49,9 @@ class Claim:
         return bool(self.screening.removed or self.admitted.parked)
 
     def take_due(self, search: Search) -> None:
+        """
+        Lease the due jobs that the search finds, and leave those that may run in `admitted`.
+        """
         for step in search.steps():
             rows, lease = self._lease(step.wanted)
             if search.accepts(step, rows, lease.began):

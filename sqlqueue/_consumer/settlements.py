@@ -1,8 +1,8 @@
 """
 Settling deliveries: each row is fenced by the token that only its claim knows.
 
-Rows are locked first, in the order of their ids, except for those that are locked already. Then exactly these rows are
-changed. So a group never waits for others, and two groups never wait for each other.
+A settlement first locks its rows in the order of their ids, and skips those that another transaction has locked. Then
+it changes exactly the rows that it has locked. So two settlements never wait for each other's jobs.
 """
 
 from __future__ import annotations

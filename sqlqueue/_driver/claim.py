@@ -81,7 +81,7 @@ class ClaimedRow(NamedTuple):
     ctid: str | None = None
     """Where PostgreSQL has put the updated row."""
     fair_key: str | None = None
-    """Empty for a job without one in a lane that has keys."""
+    """An empty string if this job has no fair key, but other jobs of its queue and priority do."""
 
 
 _as_claimed_row = partial(tuple.__new__, ClaimedRow)  # `_make` is written in Python, and takes twice as long

@@ -82,7 +82,7 @@ def check_wait_time(time: object, option: str) -> float | datetime:
     """
     if isinstance(time, datetime):
         if time.utcoffset() is None:
-            raise OptionError(f"{option} must have a time zone: use datetime.now(UTC), or pass tzinfo=")
+            raise OptionError(f"{option} is a datetime, so it must have a time zone: use datetime.now(UTC) or tzinfo=")
         seconds = (time - datetime.now(UTC)).total_seconds()  # the host's clock is good enough for the upper limit
     elif isinstance(time, timedelta):
         seconds = time.total_seconds()

@@ -19,7 +19,7 @@ from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use
 from .outages import OutageMonitor
-from .policy.claiming import Claim, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, WaitToClaim
+from .policy.claiming import ClaimJobs, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, WaitToClaim
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -61,7 +61,7 @@ class Claimer:
             self._policy.observe_wakeup()
         load = self._load()
         match self._policy.decide(now, load):
-            case Claim() as claim:
+            case ClaimJobs() as claim:
                 self._claim(now, claim, load)
             case WaitToClaim(until, wake_at, for_pushes):
                 self._waits_for_pushes = for_pushes
@@ -97,7 +97,7 @@ class Claimer:
             is_listening=self._listener.is_listening,
         )
 
-    def _claim(self, began: float, claim: Claim, load: Load) -> None:
+    def _claim(self, began: float, claim: ClaimJobs, load: Load) -> None:
         settings = self._settings
         listener = self._listener
         listener.free_connections()
@@ -133,7 +133,9 @@ class Claimer:
         )
         self._policy.observe(self._environment.clock(), claim, found)
 
-    def _lease(self, request: ClaimRequest, claim: Claim, lane: tuple[str, int] | None) -> tuple[list[Delivery], bool]:
+    def _lease(
+        self, request: ClaimRequest, claim: ClaimJobs, lane: tuple[str, int] | None
+    ) -> tuple[list[Delivery], bool]:
         """
         Claim jobs. Returns them, and whether the search for lanes was skipped.
         """
@@ -142,7 +144,7 @@ class Claimer:
             if deliveries or not claim.must_search:
                 return deliveries, True
         deliveries = self._consumer.source.claim(request)
-        if not deliveries:  # the search may only have been postponed
+        if not deliveries:  # the finder may have skipped a costly search, so try the announced lane
             deliveries = self._listener.claim(None if claim.announced else lane, request)
         return deliveries, False
 

@@ -83,12 +83,12 @@ class Transactions:
         autocommit: bool = False,
     ) -> T:
         """
-        Run a function in a transaction.
+        Run a function in a transaction, and retry it after a deadlock, a lock timeout or a serialization failure.
 
-        After a conflict, or if the connection is lost before the COMMIT, nothing has happened, and the function runs
-        again.
+        `kind_of` calls these conflicts. The function also runs again if the connection is lost before the COMMIT.
 
         Args:
+            reads: the function changes nothing, so it needs no write lock and can always be repeated.
             maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The
                 function runs again then. Without it the error is raised.
             autocommit: the function changes rows with at most one statement, which may commit by itself.

@@ -20,7 +20,7 @@ __all__ = [
     "MAX_GATED_PREFETCH",
     "MAX_WAIT",
     "REACHED_MAX_JOBS",
-    "Claim",
+    "ClaimJobs",
     "ClaimPolicy",
     "Found",
     "Load",
@@ -127,7 +127,7 @@ class Found(NamedTuple):
 
 
 @dataclass(slots=True)
-class Claim:
+class ClaimJobs:
     free: int
     prefetch: int
     announced: bool = False
@@ -165,7 +165,7 @@ class Stop:
     reason: str
 
 
-Action: TypeAlias = Claim | WaitToClaim | ReturnWaiting | StopListening | Stop
+Action: TypeAlias = ClaimJobs | WaitToClaim | ReturnWaiting | StopListening | Stop
 
 
 class ClaimPolicy:
@@ -227,7 +227,7 @@ class ClaimPolicy:
             # After a full claim there may be more urgent jobs than the announced ones.
             announced = not is_saturated and now < self._search_by
             must_search = self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL
-            return Claim(free, wanted - free, announced, must_search)
+            return ClaimJobs(free, wanted - free, announced, must_search)
         recheck_at = now + (RECHECK_FREE if free else RECHECK_BUSY)
         poll_at = self._next_poll if wanted else math.inf
         until = min(recheck_at, load.start_by, listen_until, poll_at)
@@ -260,7 +260,7 @@ class ClaimPolicy:
             return self._concurrency - 1
         return 0 if self.mode is Mode.SATURATED else -1  # more slots only matter if there are more jobs
 
-    def observe(self, now: float, claim: Claim, found: Found) -> None:
+    def observe(self, now: float, claim: ClaimJobs, found: Found) -> None:
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
         if found.was_announced:

@@ -8,8 +8,8 @@ import pytest
 
 from tests.support.internals import claim_policy
 
-Claim, WaitToClaim, Load, Found, Mode = (
-    claim_policy.Claim,
+ClaimJobs, WaitToClaim, Load, Found, Mode = (
+    claim_policy.ClaimJobs,
     claim_policy.WaitToClaim,
     claim_policy.Load,
     claim_policy.Found,
@@ -23,7 +23,7 @@ def after(found, *, asked=10, idle_for=0.0, **options):
     """A policy whose last claim, for so many free slots, has ended at T."""
     policy = claim_policy.ClaimPolicy(10, **options)
     policy.decide(T - idle_for, Load())
-    policy.observe(T, Claim(asked, 0), found)
+    policy.observe(T, ClaimJobs(asked, 0), found)
     return policy
 
 
@@ -33,7 +33,7 @@ def load(busy, seconds=None, **others):
 
 
 def size(action):
-    return (action.free, action.prefetch) if isinstance(action, Claim) else None
+    return (action.free, action.prefetch) if isinstance(action, ClaimJobs) else None
 
 
 def next_claim(policy, now=T, busy=0, **others):
@@ -41,7 +41,7 @@ def next_claim(policy, now=T, busy=0, **others):
     while isinstance(action := policy.decide(now, Load(busy, **others)), WaitToClaim):
         assert action.until > now
         now = action.until
-    assert isinstance(action, Claim)
+    assert isinstance(action, ClaimJobs)
     return now - T
 
 
@@ -99,13 +99,13 @@ def test_jobs_that_take_no_time_on_a_coarse_clock_are_prefetched():
 
 def test_claims_that_only_prefetch_do_not_put_off_the_plain_claim():
     policy = after(Found(10))
-    policy.observe(T + 0.9, Claim(0, 50), Found(50))
+    policy.observe(T + 0.9, ClaimJobs(0, 50), Found(50))
     assert size(policy.decide(T + 1, load(0, 0.00001))) == (10, 0)
 
 
 def test_an_empty_claim_does_not_forget_that_jobs_are_gated():
     policy = after(Found(10, gated=10))
-    policy.observe(T, Claim(10, 0), Found(0, may_have_more=True))
+    policy.observe(T, ClaimJobs(10, 0), Found(0, may_have_more=True))
     assert size(policy.decide(T, load(0, 0.00001))) == (10, 300)
 
 
@@ -132,7 +132,7 @@ def test_jobs_that_wait_too_long_are_returned_and_the_prefetch_grows_back_slowly
 @pytest.mark.parametrize(("jobs", "mode"), [(0, Mode.IDLE), (1, Mode.POLLING), (14, Mode.POLLING), (15, Mode.SATURATED)])
 def test_the_mode_follows_from_the_last_claim(jobs, mode):
     policy = claim_policy.ClaimPolicy(10)
-    policy.observe(T, Claim(10, 5), Found(jobs))
+    policy.observe(T, ClaimJobs(10, 5), Found(jobs))
     assert policy.mode is mode
 
 
@@ -162,9 +162,9 @@ def test_polls_back_off_while_nothing_comes(found, idle_for, options, seconds):
 def test_a_worker_that_pushes_notify_soon_stops_polling_often(listening_for, jobs, seconds):
     policy = claim_policy.ClaimPolicy(10)
     policy.decide(T - 100, Load())
-    policy.observe(T - listening_for, Claim(10, 0), Found(0, is_listening=True))
-    policy.observe(T, Claim(10, 0), Found(1, is_listening=True))
-    policy.observe(T, Claim(10, 0), Found(jobs, is_listening=True))
+    policy.observe(T - listening_for, ClaimJobs(10, 0), Found(0, is_listening=True))
+    policy.observe(T, ClaimJobs(10, 0), Found(1, is_listening=True))
+    policy.observe(T, ClaimJobs(10, 0), Found(jobs, is_listening=True))
     assert next_claim(policy) == pytest.approx(seconds, abs=TINY)
 
 
@@ -190,7 +190,7 @@ def test_a_wakeup_ends_the_interval(found):
 def test_wakeups_for_nothing_back_off(idle_for, seconds):
     policy = after(Found(0), idle_for=idle_for)
     policy.observe_wakeup()
-    policy.observe(T, Claim(10, 0), Found(0))
+    policy.observe(T, ClaimJobs(10, 0), Found(0))
     policy.observe_wakeup()
     assert next_claim(policy) == pytest.approx(seconds)
 
@@ -203,10 +203,10 @@ def test_a_wakeup_never_puts_a_claim_off():
 
 def test_a_worker_that_no_push_notifies_keeps_polling_often_after_a_job():
     policy = after(Found(1))
-    policy.observe(T + 0.4, Claim(10, 0), Found(0))
+    policy.observe(T + 0.4, ClaimJobs(10, 0), Found(0))
     assert next_claim(policy, T + 0.4) == pytest.approx(0.42)
-    policy.observe(T + 5, Claim(10, 0), Found(1))
-    policy.observe(T + 5, Claim(10, 0), Found(0, is_listening=True))
+    policy.observe(T + 5, ClaimJobs(10, 0), Found(1))
+    policy.observe(T + 5, ClaimJobs(10, 0), Found(0, is_listening=True))
     assert next_claim(policy, T + 5) == pytest.approx(5.02)
 
 
@@ -214,7 +214,7 @@ def test_an_empty_poll_ends_the_backoff_of_wakeups():
     policy = after(Found(0), idle_for=100)
     policy.observe_wakeup()
     for _ in range(2):
-        policy.observe(T, Claim(10, 0), Found(0))
+        policy.observe(T, ClaimJobs(10, 0), Found(0))
     policy.observe_wakeup()
     assert next_claim(policy) == 0
 
@@ -247,7 +247,7 @@ def test_what_ends_a_wait(found, now, expected):
 
 def test_a_worker_stops_listening_when_no_claim_has_been_empty_for_a_while():
     policy, listening = after(Found(1, is_listening=True)), Load(10, is_listening=True)
-    policy.observe(T + 0.2, Claim(9, 0), Found(1, is_listening=True))
+    policy.observe(T + 0.2, ClaimJobs(9, 0), Found(1, is_listening=True))
     assert policy.decide(T + 0.2, listening).until == T + 0.25
     assert policy.decide(T + 0.25, listening) == claim_policy.StopListening()
     assert isinstance(policy.decide(T + 0.25, Load(10)), WaitToClaim)
@@ -255,15 +255,15 @@ def test_a_worker_stops_listening_when_no_claim_has_been_empty_for_a_while():
 
 def test_a_worker_that_stops_listening_does_not_keep_its_interval():
     policy = after(Found(1, is_listening=True))
-    policy.observe(T + 0.24, Claim(9, 0), Found(1, is_listening=True))
+    policy.observe(T + 0.24, ClaimJobs(9, 0), Found(1, is_listening=True))
     assert policy.decide(T + 0.25, Load(is_listening=True)) == claim_policy.StopListening()
-    assert isinstance(policy.decide(T + 0.25, Load()), Claim)
+    assert isinstance(policy.decide(T + 0.25, Load()), ClaimJobs)
 
 
 def test_an_empty_claim_keeps_a_worker_listening():
     policy = after(Found(1, is_listening=True))
-    policy.observe(T + 0.2, Claim(9, 0), Found(0, is_listening=True))
-    assert isinstance(policy.decide(T + 5, Load(is_listening=True)), Claim)
+    policy.observe(T + 0.2, ClaimJobs(9, 0), Found(0, is_listening=True))
+    assert isinstance(policy.decide(T + 5, Load(is_listening=True)), ClaimJobs)
 
 
 @pytest.mark.parametrize(("found", "announced"), [(Found(0), True), (Found(3), True), (Found(10), False)])
@@ -275,17 +275,17 @@ def test_a_search_follows_claims_of_announced_jobs_however_many_there_are():
     policy = after(Found(1, was_announced=True))
     policy.observe_wakeup()
     assert policy.decide(T + 0.01, Load()).announced
-    policy.observe(T + 0.01, Claim(10, 0), Found(1, was_announced=True))
+    policy.observe(T + 0.01, ClaimJobs(10, 0), Found(1, was_announced=True))
     assert next_claim(policy, T + 0.01) == pytest.approx(0.02)
     assert not policy.decide(T + 0.02, Load()).announced
-    policy.observe(T + 0.02, Claim(10, 0), Found(0))
+    policy.observe(T + 0.02, ClaimJobs(10, 0), Found(0))
     assert policy.decide(T + 1, Load()).announced
 
 
 def after_lost_races(count):
     policy = after(Found(0, is_listening=True))
     for _ in range(count):
-        policy.observe(T, Claim(10, 0), Found(0, missed_announced=True, is_listening=True))
+        policy.observe(T, ClaimJobs(10, 0), Found(0, missed_announced=True, is_listening=True))
     policy.observe_wakeup()
     return policy
 
@@ -297,14 +297,14 @@ def test_a_worker_that_keeps_losing_announced_jobs_searches_at_most_once_in_20_m
 
 def test_a_search_that_was_left_out_follows_within_20_ms():
     policy = after_lost_races(10)
-    policy.observe(T + 5, Claim(10, 0), Found(0, was_announced=True, missed_announced=True, is_listening=True))
+    policy.observe(T + 5, ClaimJobs(10, 0), Found(0, was_announced=True, missed_announced=True, is_listening=True))
     assert next_claim(policy, T + 5) == pytest.approx(5.02)
 
 
 @pytest.mark.parametrize(("found", "must_search"), [(Found(1), True), (Found(1, was_announced=True), False), (Found(0), False)])
 def test_no_search_is_left_out_after_one_has_found_a_job(found, must_search):
     policy = after_lost_races(10)
-    policy.observe(T, Claim(10, 0), found)
+    policy.observe(T, ClaimJobs(10, 0), found)
     policy.observe_wakeup()
     assert policy.decide(T + 0.01, Load()).must_search is must_search
 
@@ -312,7 +312,7 @@ def test_no_search_is_left_out_after_one_has_found_a_job(found, must_search):
 def test_empty_polls_are_no_lost_races():
     policy = after_lost_races(0)
     for _ in range(20):
-        policy.observe(T, Claim(10, 0), Found(0))
+        policy.observe(T, ClaimJobs(10, 0), Found(0))
     policy.observe_wakeup()
     assert policy.decide(T + 0.01, Load()).must_search
 
