@@ -16,7 +16,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import Clock
-from tests.support.internals import HeldJob, claim_as_worker, consumer_of, database_of, find_limits, own_database, registry_of, tables_of
+from tests.support.internals import HeldJob, claim_as_worker, consumer_of, find_limits, own_database, registry_of, tables_of
 from tests.support.old_snapshot import forwarded, look, old_snapshot
 from tests.support.rows import (
     Trap,
@@ -646,8 +646,7 @@ def test_the_search_for_more_urgent_jobs_waits_for_no_lock(line, queue, engine):
 def test_a_server_that_refuses_the_single_statement_costs_no_job_its_outcome(line, queue, monkeypatch):
     with line.working() as worker:
         members = line.begin()
-        kind = type(database_of(own_database(queue).engine.dialect))
-        monkeypatch.setattr(kind, "complete_one", lambda self, connection, *_: connection.exec_driver_sql("DELETE nonsense"))
+        monkeypatch.setattr("sqlqueue._consumer.series.complete_one", lambda connection, *_: connection.exec_driver_sql("DELETE nonsense"))
         line.finish()
         assert (line.runs, worker.counts["lost"]) == (members, 0)
 
