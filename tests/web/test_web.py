@@ -286,7 +286,8 @@ def test_flask_serves_it_too(queue: Queue) -> None:
     answer = app.test_client().get("/queue/jobs")
     assert answer.status_code == 200
     assert 'href="/queue/static/style.css?' in answer.text
-    assert app.test_client().get("/queue/static/style.css").status_code == 200
+    # Read the whole response. Otherwise its task keeps the file open, and fails whichever test collects it.
+    assert app.test_client().get("/queue/static/style.css", buffered=True).status_code == 200
 
 
 @pytest.mark.databases("sqlite")
