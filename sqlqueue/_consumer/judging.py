@@ -18,7 +18,7 @@ from .._driver.claim_filter import MAX_PREFETCH_BYTES
 from .._driver.states import ABANDONED
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
-from .._jobs.own_headers import take_own_headers
+from .._jobs.own_headers import STEPS, take_own_headers
 from ..errors import ArgumentError
 from .lanes import Lane
 
@@ -127,6 +127,8 @@ def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) 
         return Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
     if row.deadline is not None and in_utc(row.deadline) <= now:
         message = f"the deadline passed before attempt {row.attempts + 1} could start"
+        if STEPS.name in str(row.headers):
+            message = "the deadline passed before the job had finished its steps and waits"
         return Failure(Reason.DEADLINE_EXCEEDED, None, message)
     return None
 

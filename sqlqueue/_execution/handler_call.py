@@ -132,6 +132,8 @@ class HandlerCall:
         # Set only now: an error about arguments that do not fit quotes no values, so it may be recorded.
         run.is_sensitive = is_sensitive
         run.step_source = self
+        if delivery.clock_offset:
+            registry.has_clock_offsets = True
         if (registry.keeps_jobs and registry.retention(delivery.name)) or delivery.lineage is not None:
             self._held.note(started=delivery.clock())
 
@@ -367,6 +369,7 @@ class HandlerCall:
             jobs=self._jobs,
             error=error,
             halted_by=run.halted_by,
+            is_halt_final=run.is_halt_final,
             fault=run.fault,
             has_begun=self._has_begun,
             has_raised=self._has_raised,

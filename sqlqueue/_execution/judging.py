@@ -85,6 +85,8 @@ class Raised:
     """What came out of the call. None if middleware has swallowed a halt."""
     halted_by: Exception | None
     """Why a checkpoint or a step has ended the run."""
+    is_halt_final: bool
+    """That error fails the job, whatever attempts are left."""
     fault: Fault | None
     """See `HandlerRun.fault`."""
     has_begun: bool
@@ -112,7 +114,7 @@ class Raised:
             if job.has_begun and self.registry.handler_options(job.delivery.name).on_worker_lost == "fail":
                 return Fail("the program has cancelled its handler, and it must not be repeated")
             return Release()
-        if self.error is None:
+        if self.error is None or self.is_halt_final:
             return self.unfinished_halt
         if type(self.error) is Halted:  # from a checkpoint in middleware
             return self.halted_by or self.error
@@ -123,7 +125,7 @@ class Raised:
         """
         A halt that has left work undone, so that it counts even if middleware has swallowed it.
         """
-        return self.halted_by if isinstance(self.halted_by, Release | NotStarted) else None
+        return self.halted_by if self.is_halt_final or isinstance(self.halted_by, Release | NotStarted) else None
 
 
 CallResult: TypeAlias = Returned | Refused | Raised
@@ -203,6 +205,10 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
     options = registry.handler_options(delivery.name)
     if issubclass(kind, Fail):
         reason = Reason.FAILED_BY_JOB
+        is_final = True
+        fault = None
+    elif result.is_halt_final:
+        reason = Reason.EXCEPTION
         is_final = True
         fault = None
     # Drivers raise errors of their own in place of a JobTimeout, because it is a TimeoutError.

@@ -21,6 +21,7 @@ from .._runs.handler_run import HandlerRun
 
 __all__ = [
     "Halted",
+    "fail_job",
     "halt",
     "halt_as_stale",
     "halt_if_stopping",
@@ -43,6 +44,14 @@ class Halted(BaseException):
 def halt(run: HandlerRun, cause: Exception) -> NoReturn:
     run.halted_by = cause
     raise Halted from None
+
+
+def fail_job(run: HandlerRun, cause: Exception) -> NoReturn:
+    """
+    Halt the handler for a mistake that no retry can cure. Neither it nor middleware can catch that.
+    """
+    run.is_halt_final = True
+    halt(run, cause)
 
 
 def halt_as_stale(run: HandlerRun) -> NoReturn:

@@ -50,6 +50,7 @@ class RunSteps:
         self._started = 0.0
         """When the function of the present step was called."""
         waits = Waits(run, self._history, registry, pusher)
+        self.current_time = waits.current_time
         self.sleep = waits.sleep
         self.wait_for = waits.wait_for
         self.join = waits.join

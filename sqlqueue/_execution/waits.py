@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, NoReturn
 
@@ -19,7 +19,7 @@ from .._jobs.backoff import MAX_DURATION
 from .._jobs.delivery import Lineage
 from .._jobs.job import BoundJob
 from .._jobs.outcomes import Suspended, Suspension
-from .._jobs.own_headers import CHILD, CLOCK_OFFSET
+from .._jobs.own_headers import CHILD
 from .._jobs.registry import Registry
 from .._jobs.steps import Kind, WaitTime, check_wait_time
 from .._jobs.stored_keys import stored_order
@@ -29,14 +29,19 @@ from .._runs.handler_run import HandlerRun
 from .._steps import signals
 from .._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
 from .._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
+from .._telemetry.logs import log
 from .._workflows.batches import mark_stopped
 from ..errors import JoinFailed, JoinTimeout, NotConfigured, OptionError, SignalTimeout
-from .run_writes import halt, halt_if_stopping
+from .run_writes import fail_job, halt, halt_if_stopping
 from .step_history import Operation, StepHistory
 
 __all__ = ["Waits"]
 
 MAX_CHILDREN = 10_000
+SKIPPED_BY_CLOCK = (
+    "job %d (%s) does not wait for its %s, because Clock.advance() has passed that date: "
+    "if it was computed from datetime.now(), use context.now()"
+)
 
 
 class Waits:
@@ -52,10 +57,18 @@ class Waits:
         self._registry = registry
         self._pusher = pusher
 
+    def current_time(self) -> datetime:
+        """
+        The time with which this job's dates are compared.
+        """
+        if self._run.host.store is None:
+            return datetime.now(UTC)
+        return self._history.read(_read_time) + timedelta(seconds=self._run.delivery.clock_offset)
+
     def sleep(self, name: str, duration: WaitTime, /) -> None:
         with self._history.running(name):
             if self._run.host.ignores_limits:  # queue.inline() skips all delays
-                check_wait_time(duration, "duration")
+                self._checked_time(duration, "duration")
                 return
             step, ends = self._begin(Kind.SLEEP, name, duration)
             if step.state == WAITING:
@@ -127,14 +140,22 @@ class Waits:
     def _new_wait(self, kind: Kind, name: str, time: WaitTime | None) -> Step:
         if time is None and kind is not Kind.SLEEP:
             return Step(kind, name)
-        time = check_wait_time(time, "duration" if kind is Kind.SLEEP else "timeout")
+        time = self._checked_time(time, "duration" if kind is Kind.SLEEP else "timeout")
         if not isinstance(time, datetime):
             return Step(kind, name, timeout=time)
         database_time = self._history.read(_read_time)
         left = time - database_time - timedelta(seconds=self._run.delivery.clock_offset)
         if left <= timedelta(0):
+            if time > database_time:
+                log.warning(SKIPPED_BY_CLOCK, *self._run.held.label, kind, job=self._run.delivery)
             return Step(kind, name, timeout=0.0)
         return Step(kind, name, timeout=left.total_seconds(), due_at=database_time + left)
+
+    def _checked_time(self, time: object, option: str) -> float | datetime:
+        try:
+            return check_wait_time(time, option)
+        except OptionError as error:
+            fail_job(self._run, error)
 
     def _write(self, operation: Operation[Step]) -> Step:
         step = self._history.write(operation)
@@ -193,8 +214,7 @@ class Waits:
                 raise OptionError(
                     f"ordered_by: {child.name} has the key of a job that waits for it, so they would deadlock"
                 )
-        inherited = CLOCK_OFFSET.entry(job.clock_offset) if job.clock_offset else {}
-        headers = (CHILD.entry(Lineage(number, order_keys)) | inherited for number in range(1, len(jobs) + 1))
+        headers = (CHILD.entry(Lineage(number, order_keys)) for number in range(1, len(jobs) + 1))
         return tuple(map(with_headers, self._pusher.prepare_all(jobs), headers))  # type: ignore[arg-type]
 
     def _read_join(self, step: Step, connection: sa.Connection, tables: Tables) -> tuple[bool, Sequence[sa.Row[Any]]]:

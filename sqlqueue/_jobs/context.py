@@ -323,6 +323,27 @@ class JobContext:
             )
         return await self._async_steps().step_async(check_step_name(name), call)
 
+    def now(self, name: str, /) -> datetime:
+        """
+        A step that returns the database's time, in UTC. Unlike `datetime.now()`, it is the same in every run of the
+        job, and follows `Clock` in tests.
+
+        Example:
+            `ends_at = context.now("trial began") + timedelta(days=14)`
+        """
+        return self.step(name, self._steps("now").current_time)
+
+    async def now_async(self, name: str, /) -> datetime:
+        """
+        `now` for async handlers.
+        """
+
+        async def read() -> datetime:
+            time: datetime = await self._off_the_loop(self._async_steps().current_time)
+            return time
+
+        return await self.step_async(name, read)
+
     def wait_for(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         Return the value of the signal with this key.
@@ -355,10 +376,8 @@ class JobContext:
 
         Args:
             duration: seconds, a timedelta, or a datetime with a time zone, which is compared with the database's clock.
-                A negative duration or a past date means now.
-
-        Raises:
-            OptionError: the datetime has no time zone, or the end is more than 100 years away.
+                A negative duration or a past date means now. Anything else fails the job, and so does an end that is
+                more than 100 years away.
 
         Example:
             `context.sleep("cool off", timedelta(days=7))`

@@ -94,6 +94,8 @@ class Registry:
             timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on
         )
         self._keep = handler_defaults.keep or 0.0
+        self.has_clock_offsets: bool = False
+        """A job has run here for which a test's `Clock` has let time pass."""
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
         self._lock = threading.Lock()

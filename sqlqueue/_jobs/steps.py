@@ -33,6 +33,8 @@ __all__ = [
 ]
 
 MAX_NAME_LENGTH = 200
+TIMESTAMP_RANGE = 2 * 366 * 86_400
+"""A number of seconds this close to the current Unix time is meant as a date. As a duration it would be decades."""
 
 WaitTime: TypeAlias = float | timedelta | datetime
 """When a wait ends: after a duration, or at a date."""
@@ -88,6 +90,8 @@ def check_wait_time(time: object, option: str) -> float | datetime:
         seconds = time.total_seconds()
     elif isinstance(time, int | float) and not isinstance(time, bool):
         seconds = time
+        if abs(seconds - int(datetime.now(UTC).timestamp())) < TIMESTAMP_RANGE:
+            raise OptionError(f"{option} looks like a Unix timestamp: pass datetime.fromtimestamp(…, UTC)")
     else:
         raise OptionError(f"{option} must be a number of seconds, a timedelta or a datetime, got {type(time).__name__}")
     if isinstance(seconds, float) and math.isnan(seconds):
@@ -188,6 +192,7 @@ class StepRunner(Protocol):
 
     def step(self, name: str, function: StepFunction, /) -> Any: ...
     async def step_async(self, name: str, function: StepFunction, /) -> Any: ...
+    def current_time(self) -> datetime: ...
     def sleep(self, name: str, duration: WaitTime, /) -> None: ...
     def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any: ...
     def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]: ...
@@ -204,6 +209,9 @@ class WithoutQueue:
 
     async def step_async(self, name: str, function: StepFunction, /) -> Any:
         return await function.call_async() if function.signature.session_type is None else self.step(name, function)
+
+    def current_time(self) -> datetime:
+        return datetime.now(UTC)
 
     def sleep(self, name: str, duration: WaitTime, /) -> None:
         if isinstance(duration, datetime):

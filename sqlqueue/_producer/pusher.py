@@ -26,15 +26,16 @@ from .._database.queue_database import QueueDatabase
 from .._database.shards import find_shard
 from .._database.versions import require_v3, require_v4
 from .._jobs.backoff import seconds
+from .._jobs.context import current_run
 from .._jobs.headers import Headers
 from .._jobs.job import NOTHING, BoundJob, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
-from .._jobs.own_headers import without_own_headers
+from .._jobs.own_headers import CLOCK_OFFSET, without_own_headers
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
 from .._jobs.steps import check_step_name
 from .._jobs.stored_keys import former_once_key, stored_once_key
-from .._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starting, with_shard
+from .._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starting, with_headers, with_shard
 from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
 from .._lifecycle.suspensions import wake_receiver
@@ -477,13 +478,13 @@ class Pusher:
             pushers = {self, job.pusher}  # another queue may have bound it; a job of a stored schedule may have none
             if any(pusher and pusher.registry.is_sensitive(job.name) for pusher in pushers):
                 job = self._encrypted(job, self.registry.may_show(job.name))
-        if not self.headers.functions and tracing.tracer is None:
-            return job
-        key = (job.name, id(job.options))
-        if key not in filled:
-            headers = self.headers.filled(job.name, job.options.headers, str(job.options.queue))
-            filled[key] = replace(job.options, headers=headers)
-        return replace(job, options=filled[key])
+        if self.headers.functions or tracing.tracer is not None:
+            key = (job.name, id(job.options))
+            if key not in filled:
+                headers = self.headers.filled(job.name, job.options.headers, str(job.options.queue))
+                filled[key] = replace(job.options, headers=headers)
+            job = replace(job, options=filled[key])
+        return _with_clock_offset(job) if self.registry.has_clock_offsets else job
 
     def _encrypted(self, job: BoundJob, may_show: Callable[[str], bool]) -> BoundJob:
         self._check_size(job)
@@ -523,6 +524,16 @@ class Pusher:
     def _emit(self, kind: type[Event], job: BoundJob, **fields: Any) -> None:
         headers = without_own_headers(job.options.headers or {})
         self._listeners.emit(kind, name=job.name, queue=job.options.queue, headers=headers, **fields)
+
+
+def _with_clock_offset(job: BoundJob) -> BoundJob:
+    """
+    Give a job the time of the job that pushes it, if a test's `Clock` has moved that.
+    """
+    run = current_run()
+    if run is None or not run.delivery.clock_offset:
+        return job
+    return cast(BoundJob, with_headers(job, CLOCK_OFFSET.entry(run.delivery.clock_offset)))
 
 
 @contextmanager

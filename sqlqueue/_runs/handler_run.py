@@ -122,6 +122,8 @@ class HandlerRun:
     """The cursor and the attempt before this run's first checkpoint."""
     halted_by: Exception | None = None
     """Why a checkpoint or a step has ended the run."""
+    is_halt_final: bool = False
+    """That error fails the job, whatever attempts are left."""
     connected: threading.Event | None = None
     """Set when a transactional handler has got its connection."""
 

@@ -5,7 +5,7 @@ Let time pass for the jobs in a database.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -51,7 +51,7 @@ class Clock:
     afterwards starts from the real clock: a time that it computes for `available_at`, a new schedule or a new rule. A
     worker that is running may lose its leases.
 
-    Time also passes for the dates that these jobs and their children later give to `sleep`, `wait_for` or `join`.
+    For these jobs and those that they push, time also passes for `context.now()` and the dates of their waits.
 
     Args:
         on: an Engine, or a Session or Connection of the test, in whose transaction the times move. Without it, the
@@ -131,9 +131,13 @@ def _add_to_offsets(connection: sa.Connection, table: sa.Table, registry: Regist
     query = sa.select(table.c.id, table.c.headers).where(table.c.name.in_(with_context) | has_steps(table))
     for id, text in connection.execute(query.with_for_update()).all():
         with suppress(ArgumentError, AttributeError, TypeError, ValueError):  # damaged headers
-            headers = from_json(text or "{}")
-            offset = min(CLOCK_OFFSET.read(headers) + by.total_seconds(), MAX_OFFSET)
-            update_by_key(connection, table, id, {"headers": to_json(headers | CLOCK_OFFSET.entry(offset))})
+            headers = _with_offset(from_json(text or "{}"), by)
+            update_by_key(connection, table, id, {"headers": to_json(headers)})
+
+
+def _with_offset(headers: Mapping[str, Any], by: timedelta) -> dict[str, str]:
+    offset = min(CLOCK_OFFSET.read(headers) + by.total_seconds(), MAX_OFFSET)
+    return {**headers, **CLOCK_OFFSET.entry(offset)}
 
 
 def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[sa.Column[Any]], by: timedelta) -> None:
@@ -153,7 +157,8 @@ def _move_workflow(text: str, by: timedelta) -> str:
     def move(job: BoundJob) -> BoundJob:
         options = {name: getattr(job.options, name) for name in ("available_at", "deadline")}
         moved: dict[str, Any] = {name: value - by for name, value in options.items() if isinstance(value, datetime)}
-        return replace(job, options=replace(job.options, **moved))
+        headers = _with_offset(job.options.headers or {}, by)
+        return replace(job, options=replace(job.options, headers=headers, **moved))
 
     return pack(replace_jobs(unpack(text), move))
 

@@ -16,6 +16,7 @@ from .._database.connections import zope
 from .._database.connections.sessions import sync_session
 from .._jobs.job import BoundJob, Job, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
+from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import OpenTransaction, follow_transaction
@@ -166,7 +167,7 @@ class Pushes(Recorded[PushedJob]):
 
     def _record(self, id: int, job: BoundJob) -> PushedJob:
         options: dict[str, Any] = {name: getattr(job.options, name) for name in PushOptions.__dataclass_fields__}
-        options |= {"delay": job.options.delay or 0.0, "headers": dict(job.options.headers or {})}
+        options |= {"delay": job.options.delay or 0.0, "headers": without_own_headers(job.options.headers or {})}
         arguments = arguments_of(self._registry, job.name, from_json(job.payload), options)
         return PushedJob(id, job.name, arguments, **{name: options[name] for name in SHOWN})
 

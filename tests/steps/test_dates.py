@@ -5,11 +5,13 @@ When a wait ends: after a duration or at a date, at once if that has passed, and
 from __future__ import annotations
 
 import math
+import time
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from sqlqueue import JobContext, JoinTimeout, OptionError, SignalTimeout
+from sqlqueue import JobContext, JoinTimeout, OptionError, SignalTimeout, chain
 from sqlqueue.testing import Clock
 from tests.support.steps import failing, send, start, statuses
 from tests.support.workers import eventually, working
@@ -21,6 +23,7 @@ INVALID = [
     (datetime(2100, 1, 1), r"must have a time zone.*datetime\.now\(UTC\)"),
     (datetime(2100, 1, 1).date(), "a timedelta or a datetime, got date"),
     (True, "got bool"),
+    (time.time() + 5, "looks like a Unix timestamp"),
     (math.nan, "must not be NaN"),
     (math.inf, "at most 100 years"),
     (10**400, "at most 100 years"),
@@ -139,10 +142,15 @@ def test_children_that_are_done_win_over_a_past_timeout(shop, clock, child):
 
 
 @any_database
-def test_an_invalid_time_is_refused_before_the_wait_is_stored(shop, wait):
+def test_an_invalid_time_fails_the_job_at_once_and_cannot_be_caught(shop, wait):
+    def flow(context, end):
+        with suppress(Exception):
+            wait(context, end)
+
     for number, (end, text) in enumerate(INVALID):
-        id = start(shop, lambda context, end=end: wait(context, end), name=f"flow{number}", max_attempts=1)
+        id = start(shop, lambda context, end=end: flow(context, end), name=f"flow{number}")
         (run,) = shop.drain()
+        assert run.status == "failed"
         with pytest.raises(OptionError, match=f"^(duration|timeout) .*{text}"):
             raise run.error
         assert shop.lookup(id).steps == ()
@@ -219,3 +227,74 @@ def test_a_direct_call_skips_a_sleep_until_a_date_but_checks_it():
     context.sleep("nap", in_days(1))
     with pytest.raises(OptionError, match="time zone"):
         context.sleep("nap", datetime(2100, 1, 1))
+
+
+def test_now_is_stored_and_follows_the_clock(shop, clock):
+    seen = []
+
+    @shop.job(name="trial")
+    async def trial(context: JobContext) -> None:
+        await context.sleep_async("setup", 10 * DAY)
+        began = await context.now_async("began")
+        seen.append(began)
+        await context.sleep_async("trial", began + 3 * DAY)
+
+    trial.enqueue_now()
+    shop.drain()
+    for days, expected in ((10, ["released"]), (2, []), (1, ["done"])):
+        clock.advance(days=days, seconds=1)
+        assert statuses(shop.drain()) == expected
+    assert seen[0] == seen[1]
+    assert abs(seen[0] - in_days(10)) < timedelta(minutes=1)
+
+
+def test_now_works_in_a_direct_call():
+    context = JobContext(id=1, name="flow", queue="default", attempt=1, max_attempts=1)
+    assert in_days(0) <= context.now("began") <= in_days(0)
+
+
+@any_database
+def test_a_date_that_only_the_clock_has_passed_is_warned_of(shop, clock, caplog):
+    start(shop, lambda context: context.sleep("nap", in_days(1)))
+    clock.advance(days=2)
+    assert statuses(shop.drain()) == ["done"]
+    assert "use context.now()" in caplog.text
+
+
+@any_database
+def test_a_job_that_pushes_its_successor_keeps_to_its_dates(shop, clock):
+    seen = []
+
+    @shop.job(name="bill")
+    def bill(context: JobContext, date: datetime) -> None:
+        context.sleep("period", date)
+        seen.append(day)
+        bill.enqueue_now(date + 2 * DAY)
+
+    bill.enqueue_now(in_days(2))
+    for day in range(1, 9):  # noqa: B007  # the handler reads it
+        clock.advance(days=1, seconds=1)
+        shop.drain()
+    assert seen == [2, 4, 6, 8]
+
+
+@any_database
+def test_the_clock_runs_for_the_later_links_of_a_chain(shop, clock):
+    @shop.job(name="sleeper")
+    def sleeper(context: JobContext, date: datetime) -> None:
+        context.sleep("nap", date)
+
+    with shop.begin() as session:
+        chain(sleeper.bind(in_days(1)), sleeper.bind(in_days(2))).push(session)
+    for expected in (["done", "released"], ["done"]):
+        clock.advance(days=1, seconds=1)
+        assert statuses(shop.drain()) == expected
+
+
+@any_database
+def test_a_job_that_sleeps_past_its_deadline_says_so(shop, clock):
+    id = start(shop, lambda context: context.sleep("nap", 2 * DAY), push={"deadline": DAY})
+    shop.drain()
+    clock.advance(days=1, seconds=1)
+    shop.drain()
+    assert "before the job had finished its steps and waits" in shop.failed.get(id).error_message
