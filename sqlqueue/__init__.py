@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from ._finished.attempts import AttemptError
     from ._finished.statistics import JobStats
     from ._jobs.backoff import Exponential, Fixed, Steps
-    from ._jobs.context import JobContext, current_job
+    from ._jobs.context import JobContext, RetryingSteps, current_job
     from ._jobs.delivery import Delivery
     from ._jobs.failure import Reason
     from ._jobs.job import BoundJob, Job, Pushed
@@ -95,6 +95,7 @@ __all__ = [
     "Release",
     "ResultNotKept",
     "Retry",
+    "RetryingSteps",
     "ScheduleInfo",
     "Sensitive",
     "SignalInfo",
@@ -127,7 +128,7 @@ _HOMES = {
     "._finished.attempts": ("AttemptError",),
     "._finished.statistics": ("JobStats",),
     "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
-    "._jobs.context": ("JobContext", "current_job"),
+    "._jobs.context": ("JobContext", "RetryingSteps", "current_job"),
     "._runs.held_job": ("Progress",),
     "._jobs.delivery": ("Delivery",),
     "._jobs.failure": ("Reason",),

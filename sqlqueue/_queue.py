@@ -825,6 +825,7 @@ class Queue(QueueNames):
 
         Args:
             value: what `wait_for` returns: any value allowed for an unannotated argument, up to 64 KiB as JSON.
+                A pydantic model or a dataclass arrives as a dict.
             expire_after: for how long the key stays used, 30 days by default. It also stays while its job is queued or
                 failed.
 
@@ -834,6 +835,7 @@ class Queue(QueueNames):
 
         Raises:
             NotTransactional: this connection would not commit the signal together with your work.
+            StepError: a mailbox has this key.
 
         Example:
             ```python
@@ -858,6 +860,47 @@ class Queue(QueueNames):
         """
         return await self._pusher.run_sync(
             session, "signal", lambda sync: self.signal(sync, key, value, expire_after=expire_after)
+        )
+
+    @session_first
+    def post(
+        self, session: AnySession, key: str, /, value: Any = None, *, expire_after: float | timedelta = KEEP_SECONDS
+    ) -> None:
+        """
+        Add a value to the mailbox with this key, in the caller's transaction. `JobContext.receive` takes it.
+
+        A mailbox holds any number of values, also before its job exists. They are received in the order of their
+        commits, so a post waits for other open transactions that have posted to the same key.
+
+        Args:
+            value: as for `signal`.
+            expire_after: for how long the value is kept, 30 days by default. It also stays while the job that
+                receives from the mailbox is queued or failed.
+
+        Raises:
+            NotTransactional: this connection would not commit the value together with your work.
+            StepError: a signal has this key.
+
+        Example:
+            `queue.post(session, f"approval:{request_id}", "approved")`
+        """
+        self._pusher.post(session, key, value, expire_after)
+
+    @session_first
+    async def post_async(
+        self,
+        session: AnyAsyncSession,
+        key: str,
+        /,
+        value: Any = None,
+        *,
+        expire_after: float | timedelta = KEEP_SECONDS,
+    ) -> None:
+        """
+        `post` for an AsyncSession or AsyncConnection.
+        """
+        await self._pusher.run_sync(
+            session, "post", lambda sync: self.post(sync, key, value, expire_after=expire_after)
         )
 
     # --- events -------------------------------------------------------------------------------------------------------

@@ -16,8 +16,8 @@ Everything that sqlqueue raises on purpose.
     │   ├── JobNotFinished (TimeoutError)  it is still queued
     │   ├── JobNotFound (LookupError)    no table has this id
     │   └── ResultNotKept                it has finished without a result that can be returned
-    ├── StepError                        a step's name or a signal's key is used twice
-    ├── SignalTimeout (TimeoutError)     a signal did not come in time
+    ├── StepError                        steps, signals or mailboxes are misused
+    ├── SignalTimeout (TimeoutError)     a signal or a mailbox's value did not come in time
     ├── JoinFailed                       a child of a join has ended without a result
     │   └── JoinTimeout (TimeoutError)   the children did not end in time
     └── JobTimeout (TimeoutError)        a handler ran longer than its timeout
@@ -133,12 +133,14 @@ class JobTimeout(SqlQueueError, TimeoutError):
 class StepError(SqlQueueError):
     """
     A run repeats the name of a step, starts one inside another, or waits for a key that another job has used.
+
+    It fails the job at once, and a handler cannot catch it. A sender gets it for mixing up a signal and a mailbox.
     """
 
 
 class SignalTimeout(SqlQueueError, TimeoutError):
     """
-    The signal of `JobContext.wait_for` did not come in time. Its sender gets the answer `"late"`.
+    `JobContext.wait_for` or `receive` has timed out. The sender of a signal then gets the answer `"late"`.
     """
 
 

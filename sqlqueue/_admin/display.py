@@ -5,9 +5,10 @@ Wording that the command line and the dashboard share.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 
 from .._arguments.json_codecs import JSON
 from .._finished.attempts import AttemptError
@@ -53,7 +54,7 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
     yield TimelineEntry(job.created_at, "pushed")
     previous = 0
     events: list[AttemptError | StepInfo] = [*job.errors, *job.steps]
-    for event in sorted(events, key=_time_of) if job.steps else events:
+    for event in sorted(events, key=partial(_time_of, job.steps)) if job.steps else events:
         if isinstance(event, StepInfo):
             yield _step_entry(event, job)
             if event.kind == Kind.STEP and event.state == "done":
@@ -92,24 +93,37 @@ def describe_wait(step: StepInfo) -> str:
     until = "without a timeout" if step.due_at is None else f"until {step.due_at:%Y-%m-%d %H:%M:%S} UTC"
     if step.kind == Kind.SLEEP:
         return f"sleeps in «{step.name}» {until}"
+    if step.kind == Kind.BACKOFF:
+        return f"waits {until} to retry the step «{step.name}»"
     return f"waits for {_subject(step)} {until}"
 
 
 def _subject(step: StepInfo) -> str:
-    noun = "children of" if step.kind == Kind.JOIN else step.kind
+    if step.mailbox is not None:
+        return f"the value «{step.name}» from the mailbox «{step.mailbox}»"
+    noun = {Kind.JOIN.value: "children of", Kind.BACKOFF.value: "retries of"}.get(step.kind, step.kind)
     return f"the {noun} «{step.name}»"
 
 
-def _time_of(event: AttemptError | StepInfo) -> datetime:
-    return (event.ended_at or event.started_at) if isinstance(event, StepInfo) else event.failed_at
+def _time_of(steps: Sequence[StepInfo], event: AttemptError | StepInfo) -> datetime:
+    if not isinstance(event, StepInfo):
+        return event.failed_at
+    # Open waits follow all ended steps. A worker estimates their start, which may be a moment early.
+    return event.ended_at or max(step.ended_at or step.started_at for step in steps)
 
 
 def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     if step.ended_at is None:
         title = describe_wait(step) if job.finished_at is None else f"was waiting for {_subject(step)}"
-        return TimelineEntry(step.started_at, title, "running" if job.finished_at is None else "", batch=step.batch)
+        state = "running" if job.finished_at is None else ""
+        return TimelineEntry(step.started_at, title, state, error=step.error, batch=step.batch)
+    if step.state == "returned":
+        return TimelineEntry(step.ended_at, f"{_subject(step)} was returned by a retry, and will be taken again")
+    if step.kind == Kind.BACKOFF:
+        title = f"the step «{step.name}» {'was retried' if step.state == 'done' else 'has no retry left'}"
+        return TimelineEntry(step.ended_at, title, "retrying", error=step.error)
     took = format_duration(max((step.ended_at - step.started_at).total_seconds(), 0.0))
-    success = "came" if step.kind == Kind.SIGNAL else "ended"
+    success = "came" if step.kind in (Kind.SIGNAL, Kind.RECEIVE) else "ended"
     ending = {"failed": "failed", "timed_out": "timed out"}.get(step.state, success)
     state = "done" if step.state == "done" else "retrying"
     title = f"{_subject(step)} {ending} after {took}"

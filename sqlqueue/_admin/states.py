@@ -55,7 +55,7 @@ def backs_off(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
     """
     Whether a job that is due later waits for a retry. A suspended job does not, even if it has used attempts.
     """
-    marks = [wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)]
+    marks = [wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN, Kind.BACKOFF)]
     return sa.and_(jobs.c.attempts > 0, waits_for(jobs).is_(None) | waits_for(jobs).not_in(marks))
 
 

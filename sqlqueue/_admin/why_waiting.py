@@ -12,6 +12,7 @@ from .._arguments.serialization import HIDDEN
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables
 from .._driver.states import Reservation
+from .._jobs.steps import Kind
 from .._waiting.gates import find_blockers
 from .._workflows.nesting import stopped_batches
 from .display import describe_wait
@@ -20,6 +21,8 @@ from .states import QUEUED
 from .workers import list_workers
 
 __all__ = ["explain"]
+
+MAX_WAITS = 3
 
 
 def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: JobRecord) -> JobRecord:
@@ -60,8 +63,9 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
         return None if is_blocked else "it is parked, and waits for another job to end"
     until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"
     if kind == "wait":
-        waits = [step for step in job.steps if step.kind == what and step.ended_at is None]
-        return f"it {describe_wait(waits[-1])}" if waits else f"a {what} holds it back until {until}"
+        waits = [describe_wait(step) for step in job.steps if what in tuple(Kind) and step.ended_at is None]
+        more = f", and has {len(waits) - MAX_WAITS:,} more waits" if len(waits) > MAX_WAITS else ""
+        return f"it {', and '.join(waits[-MAX_WAITS:])}{more}" if waits else f"a {what} holds it back until {until}"
     if job.state == "retrying":
         return f"it backs off until {until} after attempt {job.attempts}"
     return f"it is delayed until {until}"

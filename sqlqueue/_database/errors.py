@@ -17,6 +17,7 @@ __all__ = [
     "DATABASE_ERRORS",
     "ErrorKind",
     "first_line",
+    "is_busy_database",
     "is_failover",
     "is_lack_of_connection",
     "is_lock_timeout",
@@ -259,6 +260,13 @@ def is_lock_timeout(error: BaseException) -> bool:
     """
     number, state = _codes(getattr(_wrapped(error), "orig", None))
     return state == "55P03" if number is None else number in (1205, 3572)
+
+
+def is_busy_database(error: BaseException) -> bool:
+    """
+    Whether SQLite has given up waiting for its write lock.
+    """
+    return getattr(getattr(error, "orig", None), "sqlite_errorname", None) == "SQLITE_BUSY"
 
 
 def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:

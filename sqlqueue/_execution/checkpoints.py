@@ -18,9 +18,10 @@ from .._database.versions import has_v2, require_v2
 from .._driver.states import fence
 from .._jobs.outcomes import NotStarted
 from .._jobs.own_headers import CHECKPOINT
+from .._runs.halting import Halted, halt
 from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
-from .run_writes import Halted, halt, halt_as_stale, halt_if_stopping, update_own_row, write_when_connected
+from .run_writes import halt_as_stale, halt_if_stopping, update_own_row, write_when_connected
 
 __all__ = ["load_cursor", "save_checkpoint"]
 
@@ -71,7 +72,7 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     except StaleDelivery:
         halt_as_stale(run)
     except BaseException as error:
-        if run.transaction is None:
+        if run.transaction is None or type(error) is Halted:
             raise
         # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page
         # permanently.

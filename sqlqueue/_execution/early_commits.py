@@ -11,7 +11,9 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from .._jobs.context import current_run
 from .._patches.sessions import replacing_commit
+from .._runs.halting import note_mistake
 from ..errors import NotTransactional
 
 __all__ = ["refusing_commits"]
@@ -45,4 +47,7 @@ def _roll_back_and_refuse(connection: sa.Connection) -> NoReturn:
 
 
 def _refuse() -> NoReturn:
-    raise NotTransactional("a step must not commit its session: the worker commits it together with the step's record")
+    error = NotTransactional("a step must not commit its session: the worker commits it with the step's record")
+    if (run := current_run()) is not None:
+        note_mistake(run, error)  # SQLAlchemy would discard the connection after a BaseException
+    raise error

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
 from typing import Any, NoReturn, Protocol
@@ -15,6 +16,7 @@ from .._arguments.encryption import MissingKey, TamperedValue
 from .._arguments.serialization import RESERVED, to_json
 from .._arguments.task_payloads import task_entry
 from .._database.connections import zope
+from .._database.connections.session_watch import session_watcher
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
@@ -29,6 +31,7 @@ from .._lifecycle.in_handler import complete_in_handler
 from .._producer.pusher import Pusher
 from .._producer.run_sessions import sessions_of
 from .._runs.collaborators import BlockingCaller
+from .._runs.halting import Halted
 from .._runs.handler_run import HandlerRun
 from .._runs.held_job import HeldJob
 from .._telemetry import tracing
@@ -50,8 +53,9 @@ from .judging import (
     blame_connection,
     lacked_connection,
 )
-from .run_writes import Halted, raise_if_halted
-from .steps import RunSteps
+from .run_writes import raise_if_halted
+from .steps.own_sessions import OwnSessions
+from .steps.runner import RunSteps
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts
 from .transactional import InSession
 
@@ -80,7 +84,8 @@ class HandlerCall:
     trace: tracing.RunTrace | None = None
     _chunked: ChunkedJob | None = None
     _interruption: type[BaseException] = JobTimeout
-    _steps: RunSteps | None = None
+    steps: RunSteps | None = None
+    _sessions: OwnSessions | None = None
 
     # What has happened, for the `CallResult`, which documents it.
     _refused: Refused | None = None
@@ -132,6 +137,8 @@ class HandlerCall:
         # Set only now: an error about arguments that do not fit quotes no values, so it may be recorded.
         run.is_sensitive = is_sensitive
         run.step_source = self
+        if delivery.has_steps and signature.session_type is None and self._chunked is None:
+            self.step_runner()  # also if the handler calls no step this time, which deserves a warning
         if delivery.clock_offset:
             registry.has_clock_offsets = True
         if (registry.keeps_jobs and registry.retention(delivery.name)) or delivery.lineage is not None:
@@ -147,6 +154,8 @@ class HandlerCall:
         context.name = job.name  # the row may have an old name, under which middleware would count and lock separately
         make_current(context)
         run.loop = LoopInThread(loop)
+        if signature.takes_context and signature.session_type is None:
+            self._watch_sessions()
         leading = (context,) if signature.takes_context else ()
         call = self._caller(signature, in_session, signature.bind(job.function, run.arguments, *leading))
         if frees_key:  # innermost, so that a job that does not start keeps its key
@@ -242,12 +251,19 @@ class HandlerCall:
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
         self._begin()
+        self.run.task = asyncio.current_task()
+        watch = None if self._timeout is None else AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
+        self.run.watch = watch
         try:
-            if self._timeout is None:
-                return self._checked(await handler())
-            watch = AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
-            self.run.watch = watch
-            return self._checked(await watch.run(handler()))
+            try:
+                result = await (handler() if watch is None else watch.run(handler()))
+            except BaseException as error:
+                if self.steps is not None and type(error) is not GeneratorExit:
+                    await _within_timeout(watch, self.steps.end_branches(error))
+                raise
+            if self.steps is not None:
+                await _within_timeout(watch, self.steps.end_branches(None))
+            return self._checked(result)
         except BaseException as error:
             self._handler_raised(error, Discard, asyncio.CancelledError)
             raise
@@ -258,6 +274,8 @@ class HandlerCall:
         """
         self._has_raised = not issubclass(type(error), harmless)
         self._excuse_lack_of_connection(error)
+        if self.steps is not None:
+            self.steps.handler_ended(error)
         raise_if_halted(self.run, error)
         raise_grouped_outcome(error)
 
@@ -322,6 +340,8 @@ class HandlerCall:
             raise_outcome(result)
         if self.run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
+        if self.steps is not None:
+            self.steps.handler_ended(None)
         if self._chunked and type(result) is ItemOutcomes:
             self.run.item_outcomes = result
         if self._held.report.started is not None:
@@ -332,15 +352,23 @@ class HandlerCall:
         """
         Return what runs the handler's steps and waits. It is created at the first of them.
         """
-        if self._steps is None:
+        if self.steps is None:
             signature = self._registry.find(self._held.delivery.name).signature
             if self._chunked is not None or signature.session_type is not None:
                 kind = "chunked" if self._chunked else "transactional"
                 raise RuntimeError(
                     f"a {kind} handler cannot have steps: use a plain job, and move its session into a step's function"
                 )
-            self._steps = RunSteps(self.run, self._database, self._registry, self._app.pusher)
-        return self._steps
+            steps = RunSteps(self.run, self._database, self._registry, self._app.pusher, self._watch_sessions())
+            vars(self).setdefault("steps", steps)  # atomic, as two threads of the handler may get here at once
+        assert self.steps is not None
+        return self.steps
+
+    def _watch_sessions(self) -> OwnSessions:
+        if self._sessions is None:
+            self._sessions = OwnSessions(self.run.host.test_connection)
+            session_watcher.set(self._sessions)
+        return self._sessions
 
     # --- after the call
 
@@ -355,7 +383,12 @@ class HandlerCall:
         run = self.run
         run.arguments = None  # they may be large, and the job is held until it is settled
         run.step_source = None
-        self._steps = None
+        run.task = None
+        advice = None
+        if self.steps is not None:
+            self.steps.close()
+            advice = self.steps.advice
+            self.steps = None
         if run.sessions is not None:
             error = run.sessions.checked_ending(error)
         if self._refused is not None:
@@ -370,6 +403,7 @@ class HandlerCall:
             error=error,
             halted_by=run.halted_by,
             is_halt_final=run.is_halt_final,
+            advice=advice,
             fault=run.fault,
             has_begun=self._has_begun,
             has_raised=self._has_raised,
@@ -411,6 +445,24 @@ class _HandlerTransaction:
         if self._run.watch is not None:
             self._run.watch.raise_if_due()
         self._session.commit_page(operation)
+
+
+async def _within_timeout(watch: AsyncWatch | None, work: Awaitable[None]) -> None:
+    """
+    Await what a handler has left running, for the rest of its timeout.
+    """
+    if watch is None or watch.fired:
+        await work
+        return
+    timeout = asyncio.timeout(watch.due - time.monotonic())
+    try:
+        async with timeout:
+            await work
+    except TimeoutError:
+        if not timeout.expired():
+            raise
+        watch.fired = True
+        raise JobTimeout(watch.text) from None
 
 
 def _within(

@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeAlias
 from .._database.errors import is_lack_of_connection
 from .._jobs.backoff import InvalidDelay, read_delay
 from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure, Reason, chain, one_line
+from .._jobs.failure import Failure, Reason, chain, is_one_of, one_line
 from .._jobs.faults import blame, retry_for_free, use_attempt
 from .._jobs.findings import EXCUSED, Fault
 from .._jobs.outcomes import (
@@ -31,11 +31,11 @@ from .._jobs.outcomes import (
     fail_if_too_late,
 )
 from .._jobs.registry import Registry
+from .._runs.halting import Halted
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
-from ..errors import JobTimeout, StaleDelivery
-from .run_writes import Halted
-from .step_history import StepFailed
+from ..errors import JobTimeout, StaleDelivery, StepError
+from .steps.history import StepFailed
 
 __all__ = [
     "COMMITTED_IN_TIME",
@@ -87,6 +87,8 @@ class Raised:
     """Why a checkpoint or a step has ended the run."""
     is_halt_final: bool
     """That error fails the job, whatever attempts are left."""
+    advice: str | None
+    """The handler has raised a step's error that each attempt would repeat. This says what to do instead."""
     fault: Fault | None
     """See `HandlerRun.fault`."""
     has_begun: bool
@@ -114,7 +116,7 @@ class Raised:
             if job.has_begun and self.registry.handler_options(job.delivery.name).on_worker_lost == "fail":
                 return Fail("the program has cancelled its handler, and it must not be repeated")
             return Release()
-        if self.error is None or self.is_halt_final:
+        if self.error is None or self.unfinished_halt is not None:
             return self.unfinished_halt
         if type(self.error) is Halted:  # from a checkpoint in middleware
             return self.halted_by or self.error
@@ -123,7 +125,7 @@ class Raised:
     @property
     def unfinished_halt(self) -> Exception | None:
         """
-        A halt that has left work undone, so that it counts even if middleware has swallowed it.
+        A halt that has left work undone, so that it counts even if middleware has swallowed or wrapped it.
         """
         return self.halted_by if self.is_halt_final or isinstance(self.halted_by, Release | NotStarted) else None
 
@@ -197,7 +199,7 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
     if issubclass(kind, Discard):
         return Outcome(Status.DISCARDED)
     delay = _asked_delay(error) if issubclass(kind, Release | Retry) else None
-    if issubclass(kind, Release) and delay is not None:
+    if issubclass(kind, Release) and delay is not None and result.advice is None:
         return _released(delivery, error, delay)
     if issubclass(kind, NotStarted):
         return retry_for_free(registry, jobs, Fault.QUEUE, one_line(str(error)))[0]
@@ -207,7 +209,7 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
         reason = Reason.FAILED_BY_JOB
         is_final = True
         fault = None
-    elif result.is_halt_final:
+    elif result.is_halt_final or result.advice is not None:
         reason = Reason.EXCEPTION
         is_final = True
         fault = None
@@ -220,12 +222,14 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
         reason = Reason.EXCEPTION
         is_from_handler = result.has_raised and result.halted_by is None  # a failed checkpoint is not its error
         retry_on = options.retry_on if is_from_handler else None
-        is_final = retry_on is not None and not _is_one_of(error, (*retry_on, *ALWAYS_RETRIED))
-    with_message = not result.is_sensitive or kind is StepFailed
+        is_final = retry_on is not None and not is_one_of(error, (*retry_on, *ALWAYS_RETRIED))
+    with_message = not result.is_sensitive or kind in (StepFailed, StepError)
     failure = Failure.from_exception(error, reason, with_message=with_message)
     if (origin := cause_of(error)) is not error:
         original = Failure.from_exception(origin, reason, with_message=with_message)
         failure = replace(original, traceback=failure.traceback)
+    if result.advice is not None:
+        failure = replace(failure, message=f"{failure.message} ({result.advice})".lstrip())
     if type(error) is Resent:
         note = f"again in {error.delay:.1f} s: {one_line(failure.last_error)}"
         return Outcome(Status.RETRYING, error.delay or 0.0, failure, note, rewrite=error.rewrite)
@@ -244,15 +248,3 @@ def _asked_delay(error: BaseException) -> float | None:
     with contextlib.suppress(BaseException):  # a delay that was changed to nonsense is a failure like any other
         return read_delay(error.delay)  # type: ignore[attr-defined]
     return None
-
-
-def _is_one_of(error: BaseException, kinds: tuple[type[BaseException], ...]) -> bool:
-    """
-    Whether the error is of one of these classes. An exception group counts if all its members do.
-    """
-    with contextlib.suppress(BaseException):  # an application's exception may override any attribute
-        if issubclass(type(error), kinds):
-            return True
-        if issubclass(type(error), BaseExceptionGroup):
-            return all(_is_one_of(member, kinds) for member in error.exceptions)  # type: ignore[attr-defined]
-    return False

@@ -17,12 +17,10 @@ from .._driver.own_row import update_row
 from .._jobs.failure import chain
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Release
+from .._runs.halting import Halted, halt
 from .._runs.handler_run import HandlerRun
 
 __all__ = [
-    "Halted",
-    "fail_job",
-    "halt",
     "halt_as_stale",
     "halt_if_stopping",
     "raise_if_halted",
@@ -31,27 +29,6 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-
-
-class Halted(BaseException):
-    """
-    Unwinds a handler that has to end at a checkpoint or a step.
-
-    Not an Exception, as handlers often catch those and go on.
-    """
-
-
-def halt(run: HandlerRun, cause: Exception) -> NoReturn:
-    run.halted_by = cause
-    raise Halted from None
-
-
-def fail_job(run: HandlerRun, cause: Exception) -> NoReturn:
-    """
-    Halt the handler for a mistake that no retry can cure. Neither it nor middleware can catch that.
-    """
-    run.is_halt_final = True
-    halt(run, cause)
 
 
 def halt_as_stale(run: HandlerRun) -> NoReturn:

@@ -111,6 +111,8 @@ async def run_delivery_async(
         try:
             await call.prepare(in_session)()
         finally:
+            if call.steps is not None and call.steps.has_uncommitted_steps:
+                await run.in_thread(call.steps.close)
             if run.sessions is not None and run.sessions.needs_await:
                 await greenlet_spawn(run.sessions.close)
     except BaseException as error:  # a SystemExit would end the loop

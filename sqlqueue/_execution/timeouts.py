@@ -26,7 +26,16 @@ from .fragile_code import is_fragile
 if TYPE_CHECKING:
     from .._jobs.delivery import Delivery
 
-__all__ = ["BUSY_PAUSE", "AsyncWatch", "ThreadWatch", "Timeouts", "Watch", "format_stack", "frames_from"]
+__all__ = [
+    "BUSY_PAUSE",
+    "AsyncWatch",
+    "ThreadWatch",
+    "Timeouts",
+    "Watch",
+    "format_stack",
+    "frames_from",
+    "frames_of_coroutine",
+]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -268,7 +277,7 @@ class AsyncWatch(Watch):
         task = self._task
         if task is not None and task is asyncio.current_task(task.get_loop()):  # it blocks the loop
             return format_stack(_frames_of_thread(self._thread))
-        return format_stack(reversed(list(_frames_of_coroutine(self._work))))
+        return format_stack(reversed(list(frames_of_coroutine(self._work))))
 
 
 class Timeouts:
@@ -394,7 +403,7 @@ def frames_from(frame: FrameType | None) -> Iterator[FrameType]:
         frame = frame.f_back
 
 
-def _frames_of_coroutine(work: Any) -> Iterator[FrameType]:
+def frames_of_coroutine(work: Any) -> Iterator[FrameType]:
     while (frame := getattr(work, "cr_frame", None)) is not None:
         yield frame
         work = work.cr_await

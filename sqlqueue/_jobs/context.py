@@ -15,18 +15,22 @@ from types import MappingProxyType
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, overload
 
 from .._arguments.serialization import Serializer, read_value, write_value
+from .._runs.halting import fail_job
 from .._runs.handler_run import HandlerRun
 from .._runs.held_job import Progress
-from ..errors import ArgumentError
-from .outcomes import Release
+from .._telemetry.logs import log
+from ..errors import ArgumentError, OptionError
+from .backoff import Backoff
+from .outcomes import Release, Suspended
 from .session_types import AsyncTransaction, Transaction
-from .steps import Child, StepFunction, StepRunner, WithoutQueue, check_step_name
+from .steps import Child, Kind, RetryPolicy, StepFunction, StepRunner, WaitRequest, WithoutQueue, check_step_name
 
 __all__ = [
     "CallNext",
     "JobContext",
     "Layer",
     "Middleware",
+    "RetryingSteps",
     "context_of",
     "current_job",
     "current_run",
@@ -41,10 +45,126 @@ A = TypeVar("A", bound=AsyncTransaction)
 
 NOTE_LENGTH = 200
 MAX_CURSOR_BYTES = 16 * 1024
+MISUSE = (TypeError, OptionError, RuntimeError)
+LATE_BRANCH = (
+    "job %d (%s) was suspended before one of its tasks reached context.%s(), which now has to wait too: "
+    "move what that task awaits before it into a step"
+)
+
+
+class _StepMethods:
+    """
+    `step` and `step_async`, for a context with or without retries.
+    """
+
+    __slots__ = ()
+
+    def _step_scope(self) -> tuple[JobContext, RetryPolicy | None]:
+        raise NotImplementedError
+
+    @overload
+    def step(
+        self, name: str, function: Callable[Concatenate[JobContext, S, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
+    @overload
+    def step(self, name: str, function: Callable[Concatenate[S, P], R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    @overload
+    def step(
+        self, name: str, function: Callable[Concatenate[JobContext, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
+    @overload
+    def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """
+        Call a function and store its result. When the job runs again, the step returns that result instead.
+
+        A function whose first parameter is a Session or Connection gets one. Its writes commit with the step's record,
+        so they happen exactly once. Any other function runs at least once. Its arguments are not stored.
+
+        If the function raises and the handler goes on to another step or wait, the error is stored too, and raised
+        again in later runs.
+
+        Args:
+            name: identifies the step within the job. Up to 200 characters. Using one twice fails the job.
+
+        Returns:
+            The result, restored from the function's return annotation. One that cannot be stored fails the job.
+
+        Example:
+            `invoice_id = context.step("bill", bill, order_id)`
+        """
+        context, policy = self._step_scope()
+        run = run_of(context)
+        with _RefusingMisuse(run):
+            call = StepFunction(context, function, args, kwargs, run=run, policy=policy)
+            if call.signature.is_async:
+                raise TypeError("the function of this step is async: await context.step_async() in an async handler")
+            name = check_step_name(name)
+        return _runner(run, "step").step(name, call)
+
+    @overload
+    async def step_async(
+        self,
+        name: str,
+        function: Callable[Concatenate[JobContext, A, P], Awaitable[R]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> R: ...
+    @overload
+    async def step_async(
+        self, name: str, function: Callable[Concatenate[A, P], Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
+    @overload
+    async def step_async(
+        self,
+        name: str,
+        function: Callable[Concatenate[JobContext, P], Awaitable[R]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> R: ...
+    @overload
+    async def step_async(
+        self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
+    @overload
+    async def step_async(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    async def step_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """
+        `step` for async handlers. Several can run at once, under `asyncio.gather` or a `TaskGroup`.
+
+        The function may take an AsyncSession or AsyncConnection. A plain one runs on the event loop.
+        """
+        context, policy = self._step_scope()
+        run = run_of(context)
+        with _RefusingMisuse(run):
+            call = StepFunction(context, function, args, kwargs, run=run, policy=policy)
+            if call.signature.session_type is not None and not call.signature.is_async:
+                raise TypeError(
+                    "a step of an async handler cannot take a Session: make it an async def that takes an AsyncSession"
+                )
+            name = check_step_name(name)
+        return await _runner(run, "step_async").step_async(name, call)
+
+
+class RetryingSteps(_StepMethods):
+    """
+    What `JobContext.retrying` returns. It can be used for any number of steps, each with its own count.
+    """
+
+    __slots__ = ("_context", "_policy")
+
+    def __init__(self, context: JobContext, policy: RetryPolicy) -> None:
+        self._context = context
+        self._policy = policy
+
+    def _step_scope(self) -> tuple[JobContext, RetryPolicy | None]:
+        return self._context, self._policy
 
 
 @dataclass(slots=True, init=False)
-class JobContext:
+class JobContext(_StepMethods):
     """
     The run of a job, as its handler knows it. Ask for it by annotating the first parameter: `context: JobContext`.
     """
@@ -243,85 +363,29 @@ class JobContext:
         if self._lost or self._stopping:
             raise Release
 
-    @overload
-    def step(
-        self, name: str, function: Callable[Concatenate[JobContext, S, P], R], /, *args: P.args, **kwargs: P.kwargs
-    ) -> R: ...
-    @overload
-    def step(self, name: str, function: Callable[Concatenate[S, P], R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
-    @overload
-    def step(
-        self, name: str, function: Callable[Concatenate[JobContext, P], R], /, *args: P.args, **kwargs: P.kwargs
-    ) -> R: ...
-    @overload
-    def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
-    def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    def retrying(
+        self,
+        *,
+        max_attempts: int = 5,
+        backoff: Backoff | None = None,
+        retry_on: type[BaseException] | tuple[type[BaseException], ...] = Exception,
+    ) -> RetryingSteps:
         """
-        Call a function and store its result. When the job runs again, the step returns that result instead.
+        Return an object whose `step` and `step_async` retry their function before the handler sees an error.
 
-        A function whose first parameter is a Session or Connection gets one. Its writes commit with the step's record,
-        so they happen exactly once. Any other function runs at least once. Its arguments are not stored.
-
-        If the function raises and the handler goes on to another step or wait, the error is stored too, and raised
-        again in later runs.
+        The failures are counted in the database, and a backoff suspends the job like a sleep. If the last error
+        escapes the handler, the job fails without further attempts.
 
         Args:
-            name: identifies the step within the job. Up to 200 characters.
-
-        Returns:
-            The result, restored from the function's return annotation. One that cannot be stored fails the job.
-
-        Raises:
-            StepError: this run has used the name before, or is inside another step.
+            max_attempts: how often the function may fail, counting the first call.
+            backoff: as for a job, and `Exponential()` by default. Raising `Retry(delay)` overrides it.
+            retry_on: any other error goes to the handler at once, except for `Retry`.
 
         Example:
-            `invoice_id = context.step("bill", bill, order_id)`
+            `context.retrying(max_attempts=5, retry_on=ConnectionError).step("upload", upload, file_id)`
         """
-        call = StepFunction(self, function, args, kwargs)
-        if call.signature.is_async:
-            raise TypeError("the function of this step is async: await context.step_async() in an async handler")
-        return self._steps("step").step(check_step_name(name), call)
-
-    @overload
-    async def step_async(
-        self,
-        name: str,
-        function: Callable[Concatenate[JobContext, A, P], Awaitable[R]],
-        /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> R: ...
-    @overload
-    async def step_async(
-        self, name: str, function: Callable[Concatenate[A, P], Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
-    ) -> R: ...
-    @overload
-    async def step_async(
-        self,
-        name: str,
-        function: Callable[Concatenate[JobContext, P], Awaitable[R]],
-        /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> R: ...
-    @overload
-    async def step_async(
-        self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
-    ) -> R: ...
-    @overload
-    async def step_async(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
-    async def step_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """
-        `step` for async handlers.
-
-        The function may take an AsyncSession or AsyncConnection. A plain one runs on the event loop.
-        """
-        call = StepFunction(self, function, args, kwargs)
-        if call.signature.session_type is not None and not call.signature.is_async:
-            raise TypeError(
-                "a step of an async handler cannot take a Session: make it an async def that takes an AsyncSession"
-            )
-        return await self._async_steps().step_async(check_step_name(name), call)
+        with _RefusingMisuse(self._job):
+            return RetryingSteps(self, RetryPolicy.checked(max_attempts, backoff, retry_on))
 
     def now(self, name: str, /) -> datetime:
         """
@@ -331,25 +395,20 @@ class JobContext:
         Example:
             `ends_at = context.now("trial began") + timedelta(days=14)`
         """
-        return self.step(name, self._steps("now").current_time)
+        return self.step(name, _runner(self._job, "now").current_time)
 
     async def now_async(self, name: str, /) -> datetime:
         """
         `now` for async handlers.
         """
-
-        async def read() -> datetime:
-            time: datetime = await self._off_the_loop(self._async_steps().current_time)
-            return time
-
-        return await self.step_async(name, read)
+        return await self.step_async(name, _runner(self._job, "now_async").current_time)
 
     def wait_for(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         Return the value of the signal with this key.
 
         Until `Queue.signal` has sent it, the job is suspended: the handler ends here, and runs again from its top when
-        the signal or the timeout comes.
+        the signal or the timeout comes. A key is used once: for several values or waits, use `receive`.
 
         Args:
             timeout: a duration or a date, as for `sleep`. Without it the job waits for ever. A signal that is already
@@ -357,18 +416,45 @@ class JobContext:
 
         Raises:
             SignalTimeout: the timeout came first.
-            StepError: this run or another job has used the key.
 
         Example:
             `payment_id = context.wait_for(f"paid:{order_id}", timeout=timedelta(days=3))`
         """
-        return self._steps("wait_for").wait_for(check_step_name(key, "key"), timeout)
+        request = WaitRequest(Kind.SIGNAL, self._name(key, "key"), timeout)
+        return _runner(self._job, "wait_for").wait(request)
 
     async def wait_for_async(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         `wait_for` for async handlers.
         """
-        return await self._off_the_loop(self._async_steps().wait_for, check_step_name(key, "key"), timeout)
+        request = WaitRequest(Kind.SIGNAL, self._name(key, "key"), timeout)
+        return await _runner(self._job, "wait_for_async").wait_async(request)
+
+    def receive(self, name: str, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
+        """
+        Take the oldest value from the mailbox with this key. Until `Queue.post` has added one, the job is suspended.
+
+        Args:
+            name: identifies this wait within the job. Later runs get the same value under it.
+            timeout: a duration or a date, as for `sleep`. Without it the job waits for ever.
+
+        Raises:
+            SignalTimeout: the timeout came first. The mailbox stays open.
+
+        Example:
+            `message = context.receive(f"message {turn}", f"chat:{chat_id}", timeout=timedelta(hours=1))`
+        """
+        request = WaitRequest(Kind.RECEIVE, self._name(name), timeout, self._name(key, "key"))
+        return _runner(self._job, "receive").wait(request)
+
+    async def receive_async(
+        self, name: str, key: str, /, *, timeout: float | timedelta | datetime | None = None
+    ) -> Any:
+        """
+        `receive` for async handlers.
+        """
+        request = WaitRequest(Kind.RECEIVE, self._name(name), timeout, self._name(key, "key"))
+        return await _runner(self._job, "receive_async").wait_async(request)
 
     def sleep(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
@@ -382,13 +468,13 @@ class JobContext:
         Example:
             `context.sleep("cool off", timedelta(days=7))`
         """
-        self._steps("sleep").sleep(check_step_name(name), duration)
+        _runner(self._job, "sleep").wait(WaitRequest(Kind.SLEEP, self._name(name), duration))
 
     async def sleep_async(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
         `sleep` for async handlers.
         """
-        await self._off_the_loop(self._async_steps().sleep, check_step_name(name), duration)
+        await _runner(self._job, "sleep_async").wait_async(WaitRequest(Kind.SLEEP, self._name(name), duration))
 
     def join(
         self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
@@ -405,12 +491,13 @@ class JobContext:
         Raises:
             JoinFailed: some have ended without a result.
             JoinTimeout: the timeout came first. It is a `JoinFailed` too.
-            OptionError: a child has a unique key, or the order key of a job that waits for it.
 
         Example:
             `prices = context.join("quotes", [quote.bind(order_id, carrier) for carrier in CARRIERS])`
         """
-        return self._steps("join").join(check_step_name(name), jobs, timeout)
+        request = WaitRequest(Kind.JOIN, self._name(name), timeout, jobs=jobs)
+        results: list[Any] = _runner(self._job, "join").wait(request)
+        return results
 
     async def join_async(
         self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
@@ -418,29 +505,16 @@ class JobContext:
         """
         `join` for async handlers.
         """
-        results: list[Any] = await self._off_the_loop(self._async_steps().join, check_step_name(name), jobs, timeout)
+        request = WaitRequest(Kind.JOIN, self._name(name), timeout, jobs=jobs)
+        results: list[Any] = await _runner(self._job, "join_async").wait_async(request)
         return results
 
-    def _steps(self, blocking_method: str | None = None) -> StepRunner:
-        if (run := self._job) is None:
-            return WithoutQueue()
-        if blocking_method is not None and run.is_async and _is_on_event_loop():
-            raise RuntimeError(
-                f"context.{blocking_method}() would block the event loop: await context.{blocking_method}_async()"
-            )
-        if run.step_source is None:
-            raise RuntimeError("the run of this job has ended, so it cannot have more steps")
-        return run.step_source.step_runner()
+    def _step_scope(self) -> tuple[JobContext, RetryPolicy | None]:
+        return self, None
 
-    def _async_steps(self) -> StepRunner:
-        if self._job is not None and not self._job.is_async:
-            raise RuntimeError(
-                "this handler is not an async def: call step(), wait_for(), sleep() and join() without _async"
-            )
-        return self._steps()
-
-    async def _off_the_loop(self, wait: Callable[..., Any], *arguments: Any) -> Any:
-        return await self._async_steps().off_the_loop(partial(wait, *arguments))
+    def _name(self, name: str, option: str = "name") -> str:
+        with _RefusingMisuse(self._job):
+            return check_step_name(name, option)
 
     def progress(self, done: float, total: float | None = None, note: str = "") -> None:
         """
@@ -483,6 +557,42 @@ class JobContext:
         if self._job is None:
             return self.renew()  # raises
         return await self._job.in_thread(self.renew)
+
+
+class _RefusingMisuse:
+    """
+    A block whose errors are mistakes in the handler's code. They fail the job, so that no `except` can skip a step.
+    """
+
+    def __init__(self, run: HandlerRun | None) -> None:
+        self._run = run
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        run = self._run
+        if isinstance(error, MISUSE) and run is not None and run.step_source is not None:
+            fail_job(run, error)
+
+
+def _runner(run: HandlerRun | None, method: str) -> StepRunner:
+    """
+    Return what runs the steps of a run, if this method of the context may be called here.
+    """
+    if run is None:
+        return WithoutQueue()
+    if run.step_source is None:
+        if type(run.halted_by) is Suspended:
+            log.warning(LATE_BRANCH, *run.held.label, method, job=run.delivery)
+        raise RuntimeError("the run of this job has ended, so it cannot have more steps")
+    with _RefusingMisuse(run):
+        if method.endswith("_async"):
+            if not run.is_async:
+                raise RuntimeError(f"this handler is not an async def: call context.{method}() without _async")
+        elif run.is_async and _is_on_event_loop():
+            raise RuntimeError(f"context.{method}() would block the event loop: await context.{method}_async()")
+        return run.step_source.step_runner()
 
 
 def _amount(value: Any) -> float | None:

@@ -23,6 +23,7 @@ __all__ = [
     "chain",
     "clean_text",
     "forget_variables",
+    "is_one_of",
     "one_line",
     "shortened",
     "words_of",
@@ -247,3 +248,15 @@ def chain(error: BaseException) -> Iterator[BaseException]:
                 found: Any = getattr(link, name, ())
                 linked = found if name == "exceptions" else (found,)
                 waiting += [other for other in linked if issubclass(type(other), BaseException)]
+
+
+def is_one_of(error: BaseException, kinds: tuple[type[BaseException], ...]) -> bool:
+    """
+    Whether the error is of one of these classes. An exception group counts if all its members do.
+    """
+    with contextlib.suppress(BaseException):  # an application's exception may override any attribute
+        if issubclass(type(error), kinds):
+            return True
+        if issubclass(type(error), BaseExceptionGroup):
+            return all(is_one_of(member, kinds) for member in error.exceptions)  # type: ignore[attr-defined]
+    return False

@@ -57,10 +57,10 @@ class Suspension(NamedTuple):
     kind: str
     ends: float
     """When it ends at the latest, by the clock of the delivery."""
-    key: str | None = None
-    """The key of the signal, if it waits for one."""
-    batch: int | None = None
-    """The batch of the children, if it waits in a join."""
+    keys: tuple[str, ...] = ()
+    """The stored keys of the signals and mailboxes that it waits for."""
+    batches: tuple[int, ...] = ()
+    """The batches of the joins that it waits in."""
 
 
 class Suspended(Release):

@@ -9,27 +9,34 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import partial
-from typing import Any, NoReturn, Protocol, TypeAlias
+from itertools import count
+from typing import Any, NamedTuple, NoReturn, Protocol, TypeAlias
 from weakref import WeakKeyDictionary
 
 from .._arguments.annotations import parts_of
 from .._arguments.serialization import Sensitive
-from ..errors import OptionError, RegistrationError
-from .backoff import MAX_DURATION
+from ..errors import JobTimeout, OptionError, RegistrationError
+from .backoff import MAX_DURATION, Backoff, Exponential, delay_after
+from .failure import is_one_of
+from .outcomes import Discard, Fail, Release, Retry, cause_of
 from .signature import Signature, signature_of
 
 __all__ = [
     "Child",
     "Kind",
+    "RetryPolicy",
     "StepFunction",
     "StepRunner",
+    "WaitRequest",
     "WaitTime",
     "WithoutQueue",
     "check_step_name",
     "check_wait_time",
+    "current_step",
 ]
 
 MAX_NAME_LENGTH = 200
@@ -48,6 +55,8 @@ class Kind(StrEnum):
     STEP = "step"
     SIGNAL = "signal"
     SLEEP = "sleep"
+    RECEIVE = "receive"
+    BACKOFF = "backoff"
     JOIN = "join"
     CHILD = "child"
 
@@ -61,6 +70,53 @@ class Child(Protocol):
     def name(self) -> str: ...
     @property
     def payload(self) -> str: ...
+
+
+class WaitRequest(NamedTuple):
+    """
+    A wait as the handler has asked for it. Its time is checked only when it is stored.
+    """
+
+    kind: Kind
+    name: str
+    time: WaitTime | None
+    mailbox: str | None = None
+    jobs: Iterable[Any] = ()
+
+
+class RetryPolicy(NamedTuple):
+    """
+    The arguments of `JobContext.retrying`.
+    """
+
+    max_attempts: int
+    backoff: Backoff
+    retry_on: tuple[type[BaseException], ...]
+
+    @classmethod
+    def checked(cls, max_attempts: object, backoff: Any, retry_on: Any) -> RetryPolicy:
+        kinds = tuple(retry_on) if isinstance(retry_on, tuple | list) else (retry_on or Exception,)
+        if not isinstance(max_attempts, int) or isinstance(max_attempts, bool) or max_attempts < 1:
+            raise OptionError("max_attempts must be an integer of at least 1")
+        if backoff is not None and (not callable(backoff) or isinstance(backoff, type)):
+            raise OptionError("backoff must be Fixed(…), Exponential(…), Steps(…) or a function of the attempt")
+        if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds):
+            raise OptionError("retry_on must be an exception class or a tuple of them")
+        return cls(max_attempts, backoff or Exponential(), kinds)
+
+    def counts(self, error: BaseException) -> bool:
+        """
+        Whether this is a failure of the step. Other errors concern the whole job.
+        """
+        return isinstance(error, Exception) and not isinstance(error, Release | Fail | Discard | JobTimeout)
+
+    def allows_retry(self, error: Exception, failures: int) -> bool:
+        return failures < self.max_attempts and is_one_of(error, (*self.retry_on, Retry))
+
+    def delay_after(self, error: Exception, failures: int) -> float:
+        if isinstance(error, Retry) and error.delay is not None:
+            return error.delay
+        return delay_after(self.backoff, failures)
 
 
 def check_step_name(name: object, option: str = "name") -> str:
@@ -161,10 +217,20 @@ def _signature_of_step(function: Callable[..., Any], context_type: type) -> Step
 class StepFunction:
     """
     The function of a step with its arguments. Like a handler, it may take a context and a session first.
+
+    Args:
+        run: identifies the run that it is part of. A test may run another job inside a step.
     """
 
     def __init__(
-        self, context: object, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
+        self,
+        context: object,
+        function: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        *,
+        run: object,
+        policy: RetryPolicy | None,
     ) -> None:
         if not callable(function):
             raise TypeError(
@@ -174,57 +240,96 @@ class StepFunction:
             function = function.function  # type: ignore[attr-defined]
         self.signature: StepSignature = _signature_of_step(function, type(context))
         self._function = partial(function, context) if self.signature.takes_context else function
-        self._args = args
-        self._kwargs = kwargs
+        self.args = args
+        self.kwargs = kwargs
+        self.run = run
+        self.policy = policy
 
     def __call__(self, *session: object) -> Any:
-        return self._function(*session, *self._args, **self._kwargs)
+        return self._function(*session, *self.args, **self.kwargs)
 
     async def call_async(self, *session: object) -> Any:
         result = self(*session)
         return await result if inspect.isawaitable(result) else result
 
+    def mismatch(self) -> str | None:
+        """
+        Why the function cannot be called with these arguments. None if it can, or if that is not known.
+        """
+        sessions = () if self.signature.session_type is None else (None,)
+        try:
+            parameters = inspect.signature(self._function, follow_wrapped=False)
+        except (NameError, TypeError, ValueError):
+            return None
+        try:
+            parameters.bind(*sessions, *self.args, **self.kwargs)
+        except TypeError as error:
+            if sessions or self.signature.takes_context:
+                return f"{error} (the queue supplies the session and the context, so do not pass them)"
+            return f"{error} (to get a session, annotate the first parameter as Session)"
+        return None
+
+
+current_step: ContextVar[StepFunction | None] = ContextVar("sqlqueue_current_step", default=None)
+"""The step that this code is part of."""
+
 
 class StepRunner(Protocol):
     """
-    Runs the steps of one run. `JobContext` documents the methods.
+    Runs the steps of one run. `JobContext` documents what they do.
     """
 
     def step(self, name: str, function: StepFunction, /) -> Any: ...
     async def step_async(self, name: str, function: StepFunction, /) -> Any: ...
+    def wait(self, request: WaitRequest, /) -> Any: ...
+    async def wait_async(self, request: WaitRequest, /) -> Any: ...
     def current_time(self) -> datetime: ...
-    def sleep(self, name: str, duration: WaitTime, /) -> None: ...
-    def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any: ...
-    def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]: ...
-    async def off_the_loop(self, call: Callable[[], Any], /) -> Any: ...
 
 
 class WithoutQueue:
     """
-    The steps of a handler that was called directly. Nothing is stored.
+    The steps of a handler that was called directly. Nothing is stored, and sleeps and backoffs are skipped.
     """
 
     def step(self, name: str, function: StepFunction, /) -> Any:
-        return function() if function.signature.session_type is None else self._refuse("a step that takes a session")
+        self._refuse_session(function)
+        attempts = count(1)
+        while True:
+            try:
+                return function()
+            except Exception as error:
+                self._raise_unless_retried(function.policy, error, next(attempts))
 
     async def step_async(self, name: str, function: StepFunction, /) -> Any:
-        return await function.call_async() if function.signature.session_type is None else self.step(name, function)
+        self._refuse_session(function)
+        attempts = count(1)
+        while True:
+            try:
+                return await function.call_async()
+            except Exception as error:
+                self._raise_unless_retried(function.policy, error, next(attempts))
+
+    def wait(self, request: WaitRequest, /) -> None:
+        if request.kind is not Kind.SLEEP:
+            self._refuse("wait_for()" if request.kind is Kind.SIGNAL else f"{request.kind}()")
+        if isinstance(request.time, datetime):
+            check_wait_time(request.time, "duration")
+
+    async def wait_async(self, request: WaitRequest, /) -> None:
+        self.wait(request)
 
     def current_time(self) -> datetime:
         return datetime.now(UTC)
 
-    def sleep(self, name: str, duration: WaitTime, /) -> None:
-        if isinstance(duration, datetime):
-            check_wait_time(duration, "duration")
+    def _raise_unless_retried(self, policy: RetryPolicy | None, error: Exception, attempt: int) -> None:
+        if policy is None or not policy.counts(error):
+            raise error
+        if not policy.allows_retry(error, attempt):
+            raise cause_of(error)
 
-    def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any:
-        self._refuse("wait_for()")
-
-    def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]:
-        self._refuse("join()")
-
-    async def off_the_loop(self, call: Callable[[], Any], /) -> Any:
-        return call()
+    def _refuse_session(self, function: StepFunction) -> None:
+        if function.signature.session_type is not None:
+            self._refuse("a step that takes a session")
 
     def _refuse(self, what: str) -> NoReturn:
         raise RuntimeError(

@@ -35,16 +35,16 @@ def suspension_delays(
     """
     The seconds until each suspended job is due, by id. This transaction must have locked the jobs.
     """
-    signals = lock_waits(connection, tables, [wait.key for _, wait in waits if wait.key is not None])
-    unfinished = unfinished_batches(connection, tables, [wait.batch for _, wait in waits if wait.batch is not None])
+    signals = lock_waits(connection, tables, [key for _, wait in waits for key in wait.keys])
+    unfinished = unfinished_batches(connection, tables, [batch for _, wait in waits for batch in wait.batches])
     delays = {}
     for job, wait in waits:
         due = wait.ends
-        signal = WAITING if wait.key is None else signals.get((wait.key, job.id))
-        if signal is None:  # the key is locked, or was when the job wanted to write its id there
-            due = job.clock() + LOCKED_SIGNAL_DELAY
-        elif signal != WAITING or (wait.batch is not None and wait.batch not in unfinished):
+        states = {signals.get((key, job.id)) for key in wait.keys}
+        if states - {WAITING, None} or not unfinished.issuperset(wait.batches):
             due = job.clock()
+        elif None in states:  # a key is locked, or was when the job wanted to write its id there
+            due = job.clock() + LOCKED_SIGNAL_DELAY
         # At its deadline, the claim fails it. Until then the wait may still end in time.
         if job.expires is not None:
             due = min(due, job.expires)
@@ -54,7 +54,7 @@ def suspension_delays(
 
 def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | None:
     """
-    Wake a job that is suspended for a signal, in the sender's transaction. Returns its queue if it was woken.
+    Wake a job that is suspended for a signal or a mailbox, in the sender's transaction. Returns its queue then.
     """
     if has_old_snapshot(connection):
         # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that
@@ -74,4 +74,5 @@ def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[in
         # Lock running jobs too: their settlement then comes either before this transaction, or after it.
         locking = database_of(connection.dialect).lock_by_key(sa.select(tables.jobs.c.id), tables.jobs, wait=True)
         for id in connection.scalars(locking, {"ids": ids}).all():
-            wake_suspended(connection, tables, id, Kind.JOIN)
+            if wake_suspended(connection, tables, id, Kind.JOIN) is None:
+                wake_suspended(connection, tables, id, Kind.SIGNAL)  # the mark of a job that waits for both

@@ -17,12 +17,14 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
+from .._database.connections.session_watch import session_watcher
 from .._database.schema import Tables
 from .._jobs.outcomes import Discard
 from .._telemetry.logs import log
 
 __all__ = [
     "ON_BEGIN",
+    "UNCOMMITTED_SIGNAL",
     "LocalWakeups",
     "OpenTransaction",
     "calling_line",
@@ -34,6 +36,9 @@ __all__ = [
 Action = Callable[[], object]
 
 LIBRARIES = ("sqlqueue", "sqlalchemy", "celery", "dramatiq")
+NO_COMMIT = "its session has ended without session.commit()"
+UNCOMMITTED_PUSH = f"job %s was pushed at %s%s, but never committed, so it will not run: {NO_COMMIT}"
+UNCOMMITTED_SIGNAL = f"queue.%s() was called at %s%s, but never committed, so no job will get its value: {NO_COMMIT}"
 ON_BEGIN = "_sqlqueue_on_begin"
 """An attribute of a Session: what to call when a transaction has begun."""
 
@@ -61,15 +66,17 @@ class OpenTransaction:
         self.ending: finalize[Any, Any]
         """Calls `forgotten`, unless it is detached before."""
         self._first_name = ""
+        self._first_warning = ""
         self._first_location = ""
         self._error_at_push: int | None = None
 
-    def add(self, name: str, after_commit: Action | None = None) -> None:
+    def add(self, name: str, after_commit: Action | None = None, warning: str = UNCOMMITTED_PUSH) -> None:
         """
-        Note a push.
+        Note a push, or a signal.
         """
         if not self.pushes:
             self._first_name = name
+            self._first_warning = warning
             self._first_location = calling_line()
             self._error_at_push = id(sys.exception())
         self.pushes.append(after_commit)
@@ -104,8 +111,7 @@ class OpenTransaction:
         others = len(self.pushes) - 1
         noun = "push" if others == 1 else "pushes"
         log.warning(
-            "job %s was pushed at %s%s, but never committed, so it will not run: "
-            "its session has ended without session.commit()",
+            self._first_warning,
             self._first_name,
             self._first_location,
             f" (and {others} more {noun})" if others else "",
@@ -184,6 +190,8 @@ def _after_create(session: Session, transaction: SessionTransaction) -> None:
     opened = open_transaction(session) if transaction.nested else None
     if opened is not None:
         opened.savepoints[id(transaction)] = len(opened.pushes)
+    if (watcher := session_watcher.get()) is not None:
+        watcher.add(session)
     for action in session.__dict__.get(ON_BEGIN, ()):
         action()
 

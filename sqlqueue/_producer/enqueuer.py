@@ -140,7 +140,7 @@ class Enqueuer:
         """
         The session of the transactional handler that is running, unless it belongs to a queue in another database.
         """
-        if sessions is None or sessions.handler is None:
+        if sessions is None or sessions.handler is None or sessions.is_beside_step:
             return None
         database, argument, session = sessions.handler
         is_same_queue = database.shards is self._database.shards
@@ -230,7 +230,7 @@ class Enqueuer:
         Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
         """
         with suppress(NotTransactional, sa.exc.SQLAlchemyError):
-            handler = None if sessions is None else sessions.handler
+            handler = None if sessions is None or sessions.is_beside_step else sessions.handler
             session = self._current("enqueue") if handler is None else handler[2]
             if isinstance(session, Session) and session.in_transaction():
                 bind = jobs_bind(session, self._database.tables)

@@ -18,7 +18,8 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._arguments.annotations import is_event_class
 from .._arguments.encryption import is_encrypted
-from .._arguments.serialization import Serializer, encode_untyped, from_json, read_value, to_json, write_value
+from .._arguments.models import write_with_models
+from .._arguments.serialization import encode_untyped, from_json, read_value, to_json
 from .._database import database_of
 from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
@@ -39,6 +40,7 @@ from .._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starti
 from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
 from .._lifecycle.suspensions import wake_receiver
+from .._steps.mailboxes import post_value
 from .._steps.signals import Answer, send_signal
 from .._telemetry import tracing
 from .._telemetry.event_bus import Listeners
@@ -49,7 +51,14 @@ from .._workflows.counts import Change, append_changes
 from .._workflows.nesting import check_may_add
 from ..errors import ArgumentError, OptionError, RegistrationError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
-from .after_commit import LocalWakeups, OpenTransaction, calling_line, follow_transaction, open_transaction
+from .after_commit import (
+    UNCOMMITTED_SIGNAL,
+    LocalWakeups,
+    OpenTransaction,
+    calling_line,
+    follow_transaction,
+    open_transaction,
+)
 from .enqueuer import Enqueuer
 from .late_pushes import refuse_if_ended
 
@@ -72,6 +81,7 @@ class Recipient(Protocol):
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed: ...
     def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool: ...
     def signal(self, session: object, key: str, value: Any, shard: str | None, /) -> Answer: ...
+    def post(self, session: object, key: str, value: Any, shard: str | None, /) -> None: ...
 
 
 class Interceptor(Protocol):
@@ -391,23 +401,51 @@ class Pusher:
             return pusher.signal(session, key, value, expire_after)
         key = check_step_name(key, "key")
         keep = seconds(expire_after, "expire_after")
-        text = write_value(Serializer("value", Any).encode(value))
-        if len(text) > MAX_SIGNAL_BYTES:
-            raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
+        text = _encode_signal(value)
         if (recipient := self.recipient(session)) is not None:
             return recipient.signal(session, key, read_value(text, "value"), self.shard)
+        return self._send(session, "signal", lambda connection: send_signal(connection, self._tables, key, text, keep))
+
+    def post(self, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> None:
+        """
+        See `Queue.post`.
+        """
+
+        def store(connection: sa.Connection) -> tuple[Answer, int | None]:
+            return "accepted", post_value(connection, self._tables, key, text, keep)
+
+        if (pusher := self.routed(session, "post")) is not self:
+            pusher.post(session, key, value, expire_after)
+            return
+        key = check_step_name(key, "key")
+        keep = seconds(expire_after, "expire_after")
+        text = _encode_signal(value)
+        if (recipient := self.recipient(session)) is not None:
+            recipient.post(session, key, read_value(text, "value"), self.shard)
+        else:
+            self._send(session, "post", store)
+
+    def _send(
+        self, session: AnySession, method: str, store: Callable[[sa.Connection], tuple[Answer, int | None]]
+    ) -> Answer:
+        """
+        Store a signal or a mailbox's value, and wake the job that `store` returns.
+        """
         if isinstance(session, scoped_session):
             session = session()
-        connection = self.connection(session, "signal")
+        connection = self.connection(session, method)
+        database = database_of(connection.dialect)
         with writing_arguments(connection):
-            database_of(connection.dialect).lock_for_writing(connection, self._tables)
-            require_v4(connection, self._tables, "queue.signal()")
-            answer, job_id = send_signal(connection, self._tables, key, text, keep)
+            database.lock_for_writing(connection, self._tables)
+            require_v4(connection, self._tables, f"queue.{method}()")
+            answer, job_id = store(connection)
             queue = None if job_id is None else wake_receiver(connection, self._tables, job_id)
-        if queue is not None and self.local_wakeups.subscribers:
-            wakes = database_of(connection.dialect).wakes_by_push(connection)
-            if (opened := follow_transaction(session, connection, self._tables, wakes)) is not None:
-                self.local_wakeups.add_to(opened, {queue})
+        if answer == "accepted":
+            opened = follow_transaction(session, connection, self._tables, database.wakes_by_push(connection))
+            if opened is not None:
+                opened.add(method, warning=UNCOMMITTED_SIGNAL)
+                if queue is not None:
+                    self.local_wakeups.add_to(opened, {queue})
         return answer
 
     def prepare_all(self, jobs: Iterable[BoundJob]) -> list[BoundJob]:
@@ -524,6 +562,13 @@ class Pusher:
     def _emit(self, kind: type[Event], job: BoundJob, **fields: Any) -> None:
         headers = without_own_headers(job.options.headers or {})
         self._listeners.emit(kind, name=job.name, queue=job.options.queue, headers=headers, **fields)
+
+
+def _encode_signal(value: object) -> str:
+    text = write_with_models(value, "value")
+    if len(text) > MAX_SIGNAL_BYTES:
+        raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
+    return text
 
 
 def _with_clock_offset(job: BoundJob) -> BoundJob:

@@ -9,7 +9,7 @@ thread would commit what is left.
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 import sqlalchemy as sa
@@ -19,6 +19,7 @@ from sqlalchemy.orm import Session
 from .._database.connections import zope
 from .._database.queue_database import QueueDatabase
 from .._jobs.outcomes import Discard
+from .._jobs.steps import current_step
 from .._runs.handler_run import HandlerRun
 from ..errors import NotTransactional
 from .after_commit import OpenTransaction, open_transaction
@@ -39,6 +40,7 @@ class _Transaction:
     """None for a Connection."""
     is_committed: bool = False
     outlasts_handler: bool = False
+    step: object = field(default_factory=current_step.get)
 
     @property
     def is_open(self) -> bool:
@@ -74,6 +76,8 @@ class RunSessions:
     def __init__(self, test_connection: sa.Connection | None = None) -> None:
         self.handler: tuple[QueueDatabase, object, Session | sa.Connection] | None = None
         """While a transactional handler runs: its database, its session argument, and the sync session behind that."""
+        self.step: object = None
+        """The step that owns that session, if any. Steps that run beside it must not use it."""
         self.test_connection = test_connection
         """The connection given to `queue.drain()`. Its transaction belongs to the test."""
         self._transactions: list[_Transaction] = []
@@ -107,7 +111,18 @@ class RunSessions:
 
     @property
     def has_uncommitted_jobs(self) -> bool:
-        return self._has_lost_jobs or any(followed.is_open and followed.has_pushes for followed in self._transactions)
+        """
+        Whether the calling step, or the handler around it, has enqueued without a commit.
+        """
+        own = [followed for followed in self._transactions if followed.step in (None, current_step.get())]
+        return self._has_lost_jobs or any(followed.is_open and followed.has_pushes for followed in own)
+
+    @property
+    def is_beside_step(self) -> bool:
+        """
+        Whether the session in `handler` belongs to a step that the calling code is not part of.
+        """
+        return self.step is not None and self.step is not current_step.get()
 
     @property
     def needs_await(self) -> bool:

@@ -131,6 +131,8 @@ class HandlerRun:
     """Set when a handler with a timeout starts."""
     blocking_calls: BlockingCaller | None = None
     """Set for an async handler, and only then."""
+    task: asyncio.Task[Any] | None = None
+    """The task of an async handler, until the run has ended."""
     loop: OtherLoop | None = None
     """Where the middleware of a plain handler awaits."""
     step_source: StepSource | None = None

@@ -1,3 +1,3 @@
 """
-The rows behind jobs that wait: their steps, the signals that they wait for, and the results of their children.
+The rows behind jobs that wait: their steps, their signals and mailboxes, and the results of their children.
 """

@@ -1,5 +1,8 @@
 """
 The steps of a job, one row each. A job that has any is marked by a header, so no other job reads this table.
+
+Two columns have a second use, which release 0.5 ignores. The `name` of a receive is followed by a tab and the key of
+its mailbox. A negative `member` is a checksum of a step's arguments.
 """
 
 from __future__ import annotations
@@ -11,8 +14,8 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._arguments.serialization import to_json
-from .._database import after, database_of, has_steps, in_groups, microseconds, now, table_name
-from .._database.cursors import count_changed, fetch_all, for_driver
+from .._database import database_of, has_steps, in_groups, now, table_name
+from .._database.cursors import count_changed, for_driver
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v4
 from .._driver.own_row import UPDATE_FOR_STEP
@@ -24,15 +27,20 @@ from .signals import forget_waits, read_name, stored_name
 __all__ = [
     "DONE",
     "FAILED",
+    "RETURNED",
     "TIMED_OUT",
+    "UNTYPED",
     "WAITING",
     "Step",
+    "delete_rows",
     "delete_steps",
     "end_step",
     "find_namesakes",
     "insert_finished_step",
     "insert_step",
     "load_steps",
+    "replace_step",
+    "split_name",
     "without_jobs",
 ]
 
@@ -40,14 +48,18 @@ WAITING = "waiting"
 DONE = "done"
 FAILED = "failed"
 TIMED_OUT = "timed_out"
+UNTYPED = "untyped"
+"""The step has run, but its result does not fit its return annotation."""
+RETURNED = "returned"
+"""A retry from an earlier step has forgotten this wait. The row keeps its value for the job."""
 
 ONLY_HEADER = to_json(STEPS.entry(True))
 FINISHING = f"""WITH job AS (
 {UPDATE_FOR_STEP}
 RETURNING id, statement_timestamp() AS at
-) INSERT INTO {{steps}} (job_id, kind, name, state, result, started_at, ended_at)
+) INSERT INTO {{steps}} (job_id, kind, name, state, result, member, started_at, ended_at)
 SELECT id, '{Kind.STEP}', CAST(:name AS text), '{DONE}', CAST(:result AS text), \
-at - CAST(:took AS bigint) * interval '1 microsecond', at
+CAST(:member AS integer), CAST(:started AS timestamptz), at
 FROM job"""
 
 
@@ -58,68 +70,115 @@ class Step(NamedTuple):
 
     kind: Kind
     name: str
+    started_at: datetime
+    """Unique within the job, so it gives the order in which its steps began."""
     state: str = WAITING
     result: str | None = None
     error: str | None = None
-    timeout: float | None = None
-    """Seconds until a wait ends at the latest, from the statement that has read or written it."""
-    batch: int | None = None
-    id: int = 0
     due_at: datetime | None = None
-    """The exact end of a new wait that was given a date. It is stored in place of `timeout`."""
+    """When a wait ends at the latest."""
+    batch: int | None = None
+    mailbox: str | None = None
+    checksum: int | None = None
+    """A positive number that stands for a step's arguments."""
+    id: int = 0
 
 
-def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> list[Step]:
+def split_name(stored: str) -> tuple[str, str | None]:
     """
-    The steps of a job, without the children of its joins.
+    The name of a stored step, and the key of its mailbox if it is a receive.
     """
-    rows = connection.execute(_loading(tables), {"job": job_id})
-    return [
-        Step(kind, read_name(name), state, result, error, due_at and (due_at - at).total_seconds(), batch, id)
-        for id, kind, name, state, result, error, due_at, batch, at in rows
-    ]
+    name, _, mailbox = read_name(stored).partition("\t")
+    return name, mailbox or None
 
 
-def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[bool, bool]:
+def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[list[Step], datetime]:
     """
-    Whether a failed job has this id, and whether steps have it. Ids start over when the jobs table is truncated.
+    The steps of a job in the order of their ends, without the children of its joins. Also returns the current time.
     """
-    failed = table_name(connection, tables.failed)
-    steps = table_name(connection, tables.steps)
-    query = f"SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id)"
-    ((is_failed, has_any),) = fetch_all(connection, *for_driver(connection, tables, query, {"id": job_id}))
-    return bool(is_failed), bool(has_any)
+    rows = connection.execute(_loading(tables), {"job": job_id}).all()
+    time: datetime = rows[0].now if rows else connection.execute(sa.select(now())).scalar_one()
+    return [_step_of(row) for row in sorted(rows, key=lambda row: (row.ended_at or time, row.id))], time
 
 
-def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step, took: float = 0.0) -> Step:
+def _step_of(row: sa.Row[Any]) -> Step:
+    name, mailbox = split_name(row.name)
+    checksum = -row.member if row.member else None
+    return Step(
+        row.kind,
+        name,
+        row.started_at,
+        row.state,
+        row.result,
+        row.error,
+        row.due_at,
+        row.batch_id,
+        mailbox,
+        checksum,
+        row.id,
+    )
+
+
+def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[bool, bool, datetime]:
+    """
+    Whether a failed job has this id, whether steps have it, and the current time.
+
+    Ids start over when the jobs table is truncated.
+    """
+    is_failed, has_any, time = connection.execute(_namesakes(tables), {"job": job_id}).one()
+    return bool(is_failed), bool(has_any), time
+
+
+def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step) -> Step:
     """
     Store a step or a wait, and return it with its id.
-
-    Args:
-        took: how many seconds ago it started.
     """
     values: dict[str, Any] = {
         "job_id": job_id,
-        "kind": step.kind.value,
-        "name": stored_name(step.name),
+        "kind": str(step.kind),
+        "name": _full_name(step),
         "state": step.state,
         "result": step.result,
         "error": step.error,
-        "started": microseconds(-took),
-        "timeout": microseconds(step.timeout or 0),
+        "started_at": step.started_at,
+        "due_at": step.due_at,
+        "batch_id": step.batch,
+        "member": _member(step),
     }
-    if step.batch is not None:
-        values |= {"batch_id": step.batch, "member": 0}
-    statement = _inserting(tables, step.state == WAITING, step.timeout is not None)
-    if step.due_at is not None:
-        statement = statement.values(due_at=step.due_at)
-    key = connection.execute(statement, values).inserted_primary_key
+    key = connection.execute(_inserting(tables, step.state == WAITING), values).inserted_primary_key
     assert key is not None
     return step._replace(id=key[0])
 
 
+def replace_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step) -> Step:
+    """
+    `insert_step`, in place of any row of this kind and name. So it can be repeated after a COMMIT without an answer.
+    """
+    steps = tables.steps.c
+    query = sa.select(steps.id, steps.name)
+    query = query.where(steps.job_id == job_id, steps.kind == str(step.kind), steps.name == _full_name(step))
+    # The column's collation may ignore case and trailing spaces.
+    delete_rows(connection, tables, [id for id, name in connection.execute(query) if name == _full_name(step)])
+    return insert_step(connection, tables, job_id, step)
+
+
+def delete_rows(connection: sa.Connection, tables: Tables, row_ids: Collection[int]) -> None:
+    for ids in in_groups(sorted(row_ids)):
+        connection.execute(database_of(connection.dialect).delete_by_key(tables.steps), {"ids": ids})
+
+
+def _full_name(step: Step) -> str:
+    return stored_name(step.name if step.mailbox is None else f"{step.name}\t{step.mailbox}")
+
+
+def _member(step: Step) -> int | None:
+    if step.batch is not None:
+        return 0
+    return None if step.checksum is None else -step.checksum
+
+
 def insert_finished_step(
-    connection: sa.Connection, tables: Tables, delivery: Delivery, step: Step, took: float, *, attempt: int
+    connection: sa.Connection, tables: Tables, delivery: Delivery, step: Step, *, attempt: int
 ) -> bool:
     """
     Store a step and update its job with one statement, where the database `writes_two_tables`.
@@ -138,7 +197,8 @@ def insert_finished_step(
         "header": ONLY_HEADER,
         "name": stored_name(step.name),
         "result": step.result,
-        "took": microseconds(took),
+        "member": _member(step),
+        "started": step.started_at,
     }
     return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
 
@@ -171,8 +231,7 @@ def delete_steps(connection: sa.Connection, tables: Tables, job_ids: Sequence[in
     rows = connection.execute(_of_jobs(tables), {"ids": job_ids}).all()
     gone = without_jobs(connection, tables, job_ids) if rows else set()
     rows = [row for row in rows if row.job_id in gone]
-    for ids in in_groups(sorted(row.id for row in rows)):
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.steps), {"ids": ids})
+    delete_rows(connection, tables, [row.id for row in rows])
     waits = {(read_name(row.name), row.job_id) for row in rows if (row.kind, row.state) == (Kind.SIGNAL, WAITING)}
     forget_waits(connection, tables, waits)
 
@@ -180,8 +239,15 @@ def delete_steps(connection: sa.Connection, tables: Tables, job_ids: Sequence[in
 @built_once
 def _loading(tables: Tables) -> Query:
     steps = tables.steps.c
-    columns = steps["id", "kind", "name", "state", "result", "error", "due_at", "batch_id"]
-    return sa.select(*columns, now()).where(steps.job_id == sa.bindparam("job"), steps.kind != Kind.CHILD.value)
+    columns = steps["id", "kind", "name", "state", "result", "error", "batch_id", "member"]
+    query = sa.select(*columns, *steps["started_at", "due_at", "ended_at"], now().label("now"))
+    return query.where(steps.job_id == sa.bindparam("job"), steps.kind != Kind.CHILD.value)
+
+
+@built_once
+def _namesakes(tables: Tables) -> Query:
+    ids = (tables.failed.c.id, tables.steps.c.job_id)
+    return sa.select(*(sa.exists().where(id == sa.bindparam("job")) for id in ids), now())
 
 
 @built_once
@@ -199,10 +265,8 @@ def _owners(tables: Tables) -> sa.Executable:
 
 
 @built_once
-def _inserting(tables: Tables, is_waiting: bool, has_timeout: bool) -> sa.Insert:
-    due_at = after(sa.bindparam("timeout")) if has_timeout else None
-    ended_at = None if is_waiting else now()
-    return sa.insert(tables.steps).values(started_at=after(sa.bindparam("started")), due_at=due_at, ended_at=ended_at)
+def _inserting(tables: Tables, is_waiting: bool) -> sa.Insert:
+    return sa.insert(tables.steps).values(ended_at=None if is_waiting else now())
 
 
 @built_once

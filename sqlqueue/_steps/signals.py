@@ -11,6 +11,7 @@ The sender's transaction may stay open for long. So it may wait for a worker, bu
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Sequence
 from typing import Any, Literal, TypeAlias
 
@@ -20,6 +21,7 @@ from sqlalchemy.exc import DBAPIError
 from .._database import Database, after, database_of, in_groups, lock_or_insert, microseconds, now
 from .._database.errors import is_lock_timeout
 from .._database.schema import EARLIEST, Query, Tables, built_once
+from .._jobs.failure import Reason
 from .._jobs.stored_keys import stored_order
 from ..errors import StepError
 
@@ -27,15 +29,21 @@ __all__ = [
     "KEEP_SECONDS",
     "SENT",
     "TAKEN",
+    "USE_A_MAILBOX",
     "WAITING",
     "Answer",
     "KeyIsLocked",
     "delete_expired_signals",
     "forget_waits",
     "is_in_force",
+    "is_in_use",
+    "lock_at_once",
+    "lock_row",
     "lock_waits",
+    "mailbox_key",
     "read_name",
     "send_signal",
+    "signal_key",
     "stored_name",
     "take_signal",
 ]
@@ -47,6 +55,7 @@ TAKEN = "taken"
 TIMED_OUT = "timed_out"
 LATE = "late"
 KEEP_SECONDS = 30 * 86_400.0
+USE_A_MAILBOX = "to use a key more than once, call context.receive() and queue.post()"
 
 
 class KeyIsLocked(Exception):
@@ -72,8 +81,10 @@ def send_signal(
     """
     Store a signal in the caller's transaction. Also returns the job that waits for it.
     """
-    (row,) = lock_or_insert(connection, tables.signals, _locking_one(tables), [_free_row(name)], exist=False)
+    row = lock_row(connection, tables, signal_key(name), name)
     is_free = row.is_expired and not _living(connection, tables, [row.job_id])
+    if is_free:
+        _refuse_mailbox(connection, tables, name)
     state = WAITING if is_free else row.state
     job_id = None if is_free else row.job_id
     if state not in (WAITING, TIMED_OUT):
@@ -83,54 +94,61 @@ def send_signal(
     return ("accepted", job_id) if state == WAITING else ("late", None)
 
 
-def take_signal(
-    connection: sa.Connection, tables: Tables, name: str, job_id: int, *, gives_up: bool
-) -> tuple[str, str | None]:
+def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: int, *, gives_up: bool) -> str | None:
     """
-    Take the signal if it is there.
+    Take the signal and return its value. If it is not there, record that the job waits, or that it has timed out.
 
-    Otherwise record that the job waits, or that it has timed out. Returns the new state and the value.
+    The job takes over the key of a cancelled job, unless that has taken its signal or timed out.
 
     Raises:
         KeyIsLocked: it is not known yet whether the signal is there.
         StepError: the key is not free for this job.
     """
-    row = _lock_at_once(connection, tables, name)
+    row = lock_at_once(connection, tables, signal_key(name), name)
     signals = tables.signals.c
-    if row.job_id != job_id and _living(connection, tables, [row.job_id]):
-        raise StepError(f"job {row.job_id} waits for the signal {name!r} or has done so, and a key serves only one job")
-    state = WAITING if row.is_expired and row.job_id != job_id else row.state
+    state = row.state
+    if row.job_id != job_id:
+        if _living(connection, tables, [row.job_id]):
+            if not _is_cancelled(connection, tables, row.job_id):
+                raise StepError(
+                    f"job {row.job_id} waits for the signal {name!r} or has done so, and a key serves only one job: "
+                    f"{USE_A_MAILBOX}"
+                )
+        elif row.is_expired:
+            _refuse_mailbox(connection, tables, name)
+            state = WAITING
     if state not in (WAITING, SENT):
         raise StepError(
-            f"the signal {name!r} was used by job {row.job_id}, and a key can be used only once until it expires"
+            f"the signal {name!r} was used by job {row.job_id}, and a key can be used only once until it expires: "
+            f"{USE_A_MAILBOX}"
         )
     update = sa.update(tables.signals).where(signals.key == row.key).values(value=None, job_id=job_id)
     if state == SENT:
         connection.execute(update.values(state=TAKEN))
-        return TAKEN, row.value
+        return str(row.value)
     new_state = TIMED_OUT if gives_up else WAITING
     connection.execute(update.values(state=new_state, sent_at=None, expires_at=after(microseconds(KEEP_SECONDS))))
-    return new_state, None
+    return None
 
 
-def lock_waits(connection: sa.Connection, tables: Tables, names: Collection[str]) -> dict[tuple[str, int], str]:
+def lock_waits(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> dict[tuple[str, int], str]:
     """
     Lock the keys of jobs that are being suspended. Returns their states by key and job, without the keys that others
     have locked.
     """
-    rows = _lock_free_rows(connection, tables, [_key(name) for name in names])
+    rows = _lock_free_rows(connection, tables, keys)
     # A sender whose snapshot is too old to show the suspension must not miss it. On PostgreSQL this write makes it
     # start over.
     if waiting := [{"row": row.key} for row in rows if row.state == WAITING]:
         connection.execute(_touching(tables), waiting)
-    return {(read_name(row.name), row.job_id): row.state for row in rows}
+    return {(row.key, row.job_id): row.state for row in rows}
 
 
 def forget_waits(connection: sa.Connection, tables: Tables, waits: Collection[tuple[str, int]]) -> None:
     """
     Free the keys that these jobs were still waiting for when they ended. A key that is locked expires by itself.
     """
-    rows = _lock_free_rows(connection, tables, [_key(name) for name, _ in waits])
+    rows = _lock_free_rows(connection, tables, [signal_key(name) for name, _ in waits])
     unanswered = [row.key for row in rows if row.state == WAITING and (read_name(row.name), row.job_id) in waits]
     _delete(connection, tables, unanswered)
 
@@ -155,29 +173,64 @@ def is_in_force(tables: Tables) -> sa.ColumnElement[bool]:
     return sa.or_(signals.expires_at > now(), *job_exists)
 
 
-def _key(name: str) -> str:
+def is_in_use(connection: sa.Connection, tables: Tables, key: str) -> bool:
+    return connection.execute(_finding(tables), {"row": key}).first() is not None
+
+
+def signal_key(name: str) -> str:
     return str(stored_order(name))
 
 
-def _free_row(name: str) -> dict[str, Any]:
-    return {"key": _key(name), "name": stored_name(name), "state": WAITING, "expires_at": EARLIEST}
+def mailbox_key(name: str) -> str:
+    """
+    The key of a mailbox's row. It has a space, which no key of a signal has.
+    """
+    return f"mailbox {hashlib.sha256(name.encode()).hexdigest()}"
 
 
-def _lock_at_once(connection: sa.Connection, tables: Tables, name: str) -> sa.Row[Any]:
+def lock_row(connection: sa.Connection, tables: Tables, key: str, name: str) -> sa.Row[Any]:
+    """
+    Lock a key for a sender. A row that was not there comes back as expired.
+    """
+    (row,) = lock_or_insert(connection, tables.signals, _locking_one(tables), [_free_row(key, name)], exist=False)
+    return row
+
+
+def lock_at_once(connection: sa.Connection, tables: Tables, key: str, name: str) -> sa.Row[Any]:
+    """
+    `lock_row` for a worker.
+
+    Raises:
+        KeyIsLocked: it would have to wait.
+    """
     database = database_of(connection.dialect)
-    rows = _lock_free_rows(connection, tables, [_key(name)])
+    rows = _lock_free_rows(connection, tables, [key])
     if not rows:
         try:
             with database.without_waiting(connection):
-                database.insert_if_absent(connection, tables.signals, _free_row(name))
+                database.insert_if_absent(connection, tables.signals, _free_row(key, name))
         except DBAPIError as error:
             if not is_lock_timeout(error):
                 raise
             raise KeyIsLocked from None
-        rows = _lock_free_rows(connection, tables, [_key(name)])
+        rows = _lock_free_rows(connection, tables, [key])
         if not rows:
             raise KeyIsLocked
     return rows[0]
+
+
+def _free_row(key: str, name: str) -> dict[str, Any]:
+    return {"key": key, "name": stored_name(name), "state": WAITING, "expires_at": EARLIEST}
+
+
+def _refuse_mailbox(connection: sa.Connection, tables: Tables, name: str) -> None:
+    if is_in_use(connection, tables, mailbox_key(name)):
+        raise StepError(f"{name!r} is the key of a mailbox, not of a signal: use queue.post() and context.receive()")
+
+
+def _is_cancelled(connection: sa.Connection, tables: Tables, job_id: int) -> bool:
+    failed = tables.failed.c
+    return bool(connection.scalar(sa.select(failed.reason).where(failed.id == job_id)) == Reason.CANCELLED)
 
 
 def _lock_free_rows(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> list[sa.Row[Any]]:
@@ -203,6 +256,11 @@ def _reading(tables: Tables) -> Query:
     signals = tables.signals.c
     is_expired = (signals.expires_at <= now()).label("is_expired")
     return sa.select(*signals["key", "name", "state", "value", "job_id"], is_expired)
+
+
+@built_once
+def _finding(tables: Tables) -> Query:
+    return sa.select(tables.signals.c.key).where(tables.signals.c.key == sa.bindparam("row"), is_in_force(tables))
 
 
 @built_once

@@ -79,6 +79,8 @@ class Pushes(Recorded[PushedJob]):
         """The recorded pushes that `delete` has removed again."""
         self.signals: dict[str, Any] = {}
         """The values that `queue.signal` has accepted, by their keys."""
+        self.posts: dict[str, list[Any]] = {}
+        """The values that `queue.post` has added, by the keys of their mailboxes."""
         self._guard = threading.Lock()
         self._keys: dict[tuple[str | None, str], int] = {}
         """The ids of unique jobs, by shard and key."""
@@ -151,6 +153,13 @@ class Pushes(Recorded[PushedJob]):
             self.signals.setdefault(key, value)
         return "accepted" if is_new else "duplicate"
 
+    def post(self, session: object, key: str, value: Any, shard: str | None = None, /) -> None:
+        """
+        Record `queue.post`. The queue calls this.
+        """
+        with self._guard:
+            self.posts.setdefault(key, []).append(value)
+
     def set_schedule(self, schedule: Schedule, /) -> None:
         """
         Record `queue.schedules.set`. The queue calls this.
@@ -210,6 +219,7 @@ class Pushes(Recorded[PushedJob]):
             self._workflows.clear()
             self.deleted.clear()
             self.signals.clear()
+            self.posts.clear()
             self.schedules.clear()
             self.deleted_schedules.clear()
             self._keys.clear()

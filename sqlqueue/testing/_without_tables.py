@@ -74,6 +74,11 @@ class WithoutTables:
             "signals need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)"
         )
 
+    def post(self, session: object, key: str, value: object, shard: str | None, /) -> NoReturn:
+        raise NotConfigured(
+            "mailboxes need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)"
+        )
+
     def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool:
         connection = parts_of(self._queue).pusher.connection(session, "delete")
         id = wanted if isinstance(wanted, int) else self._holders.get(wanted, 0)

@@ -231,13 +231,11 @@ def test_a_child_with_the_order_key_of_an_ancestor_is_refused(shop, depth):
 def test_other_unfit_children_are_refused_before_anything_is_pushed(shop, observer, quote):
     unfit = [[quote.options(unique="key").bind("1")], [chain(quote.bind("1"))], [quote], [quote.bind("1")] * 10_000]
 
-    def flow(context):
-        for number, (children, text) in enumerate(zip(unfit, ["unique: quote", "chain", "bind", "10,000 children"], strict=True)):
-            with pytest.raises((OptionError, TypeError), match=text):
-                context.join(f"join {number}", [quote.bind("1"), *children])
-
-    start(shop, flow)
-    assert statuses(shop.drain()) == ["done"]
+    for number, (children, text) in enumerate(zip(unfit, ["unique: quote", "chain", "bind", "10,000 children"], strict=True)):
+        start(shop, lambda context, children=children: context.join("join", [quote.bind("1"), *children]), name=f"flow{number}")
+        (run,) = shop.drain()
+        assert run.status == "failed"
+        assert text in str(run.error)
     assert count(observer, shop, "batches") == 0
 
 

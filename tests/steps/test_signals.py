@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
@@ -222,13 +223,61 @@ def test_of_several_senders_one_is_accepted(shop):
 def test_a_key_serves_one_job(shop, waiter, first):
     id = waiter()
     shop.drain()
-    if first != "waits":
-        shop.cancel(id) if first == "has failed" else (send(shop, "paid"), shop.drain())
+    if first == "has failed":
+        shop.run_now(id)
+        shop.fail(shop.claim()[0], "broken")
+    elif first == "has taken it":
+        send(shop, "paid")
+        shop.drain()
     waiter()
-    error = shop.drain()[-1].error
-    assert type(error) is StepError
-    assert "'paid'" in str(error)
-    assert f"job {id}" in str(error)
+    (run,) = shop.drain()
+    assert (run.status, type(run.error)) == ("failed", StepError)
+    for text in ("'paid'", f"job {id}", "context.receive()"):
+        assert text in str(run.error)
+
+
+@pytest.mark.parametrize("signal_comes", ["before the new wait", "after it"])
+def test_a_live_job_takes_the_key_of_a_cancelled_one(shop, waiter, got, signal_comes):
+    old = waiter()
+    shop.drain()
+    shop.cancel(old)
+    new = waiter()
+    if signal_comes == "after it":
+        shop.drain()
+    assert send(shop, "paid", 7) == "accepted"
+    assert (statuses(shop.drain()), got) == (["done"], [7])
+    shop.failed.retry(id=old)
+    assert statuses(shop.drain()) == ["failed"]
+    assert f"job {new}" in shop.failed.get(old).error_message
+
+
+@any_database
+@pytest.mark.parametrize("is_sent", [True, False])
+def test_a_cancelled_job_keeps_a_key_that_was_taken_or_has_timed_out(shop, waiter, is_sent):
+    def flow(context):
+        with suppress(SignalTimeout):
+            context.wait_for("paid", timeout=0)
+        context.sleep("nap", 60)
+
+    if is_sent:
+        send(shop, "paid")
+    old = start(shop, flow)
+    shop.drain()
+    shop.cancel(old)
+    waiter()
+    assert statuses(shop.drain()) == ["failed"]
+
+
+@any_database
+@pytest.mark.parametrize("method", ["signal", "post"])
+def test_a_value_whose_session_is_never_committed_is_warned_of(shop, engine, caplog, method):
+    with Session(engine) as session:
+        getattr(shop, method)(session, "rolled back")
+        session.rollback()
+        assert caplog.text == ""
+        getattr(shop, method)(session, "paid")
+    assert f"queue.{method}() was called at {__file__}" in caplog.text
+    assert "never committed" in caplog.text
 
 
 def test_a_key_is_free_when_its_waiting_job_is_gone(shop, observer, waiter, got):

@@ -27,7 +27,7 @@ from sqlqueue import Discard, Fixed, JobContext, OptionError, Queue, Release, Se
 from sqlqueue.testing import worker_dies
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import Trap, apply_and_lose, at_commit, statements_of
-from tests.support.steps import ENTRIES, SERVERS, count, failing, start, statuses, write
+from tests.support.steps import ENTRIES, SERVERS, count, failing, start, start_async, statuses, write
 from tests.support.workers import change, expire, jobs, work_off_in_threads
 
 any_database = pytest.mark.any_database
@@ -358,28 +358,44 @@ def test_names_match_exactly_in_any_script(shop):
         (lambda context: context.step("called", str()), TypeError, "takes a function"),  # noqa: UP018
         (lambda context: context.step("async", asyncio.sleep, 0), TypeError, "step_async"),
         (lambda context: asyncio.run(context.sleep_async("nap", 0)), RuntimeError, "without _async"),
+        (lambda context: context.step("lambda", lambda: asyncio.sleep(0)), TypeError, "coroutine that is never run"),
+        (lambda context: context.step("session", write, Session(), "a"), TypeError, "do not pass them"),
+        (lambda context: context.step("no session", lambda session: None), TypeError, "annotate the first parameter"),
+        (lambda context: context.receive("message", 7), OptionError, "key must be"),
+        (lambda context: context.retrying(max_attempts=0), OptionError, "max_attempts"),
+        (lambda context: context.retrying(backoff=5), OptionError, "backoff"),
+        (lambda context: context.retrying(retry_on=ValueError()), OptionError, "retry_on"),
     ],
 )
-def test_a_misuse_is_named(shop, misuse, error, text):
-    start(shop, misuse, max_attempts=1)
+def test_a_misuse_is_named_and_can_be_neither_caught_nor_retried(shop, misuse, error, text):
+    def swallowing(context, call_next):
+        with contextlib.suppress(Exception):
+            call_next()
+
+    start(shop, lambda context: swallowing(context, lambda: misuse(context)), middleware=[swallowing])
     (run,) = shop.drain()
-    assert type(run.error) is error
+    assert (run.status, type(run.error)) == ("failed", error)
     assert text in str(run.error)
 
 
 @any_database
-def test_an_async_handler_must_not_block_its_loop_or_run_steps_at_once(shop):
-    @shop.job(name="flow")
-    async def flow(context: JobContext):
-        with pytest.raises(RuntimeError, match="sleep_async"):
-            context.sleep("nap", 0)
-        with pytest.raises(TypeError, match="AsyncSession"):
-            await context.step_async("write", write, "a")
-        both = await asyncio.gather(*(context.step_async(name, asyncio.sleep, 0, name) for name in "ab"), return_exceptions=True)
-        assert [type(result) for result in both] == [str, StepError]
+@pytest.mark.parametrize(
+    ("misuse", "text"),
+    [
+        (lambda context: context.sleep("nap", 0), "sleep_async"),
+        (lambda context: context.step_async("write", write, "a"), "AsyncSession"),
+        (lambda context: context.step_async("outer", lambda: context.step_async("inner", str)), "'inner' began while"),
+        (lambda context: asyncio.gather(*(context.step_async("twice", str) for _ in "ab")), "'twice' before"),
+    ],
+)
+def test_a_misuse_in_an_async_handler_cannot_be_gathered_away(shop, misuse, text):
+    async def branch(context):
+        await misuse(context)
 
-    flow.enqueue_now()
-    shop.drain().assert_all_done()
+    start_async(shop, lambda context: asyncio.gather(branch(context), return_exceptions=True))
+    (run,) = shop.drain()
+    assert run.status == "failed"
+    assert text in str(run.error)
 
 
 @any_database

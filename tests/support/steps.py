@@ -30,6 +30,21 @@ def start(queue, body, *, name="flow", push=None, **options):
         return job.options(**push or {}).push(session).id
 
 
+def start_async(queue, body, *, name="flow", **options):
+    """`start` for a body that is awaited."""
+
+    async def handler(context: JobContext):
+        return await body(context)
+
+    return queue.job(name=name, **options)(handler).enqueue_now().id
+
+
+def post(queue, key, *values, **options):
+    with queue.begin() as session:
+        for value in values:
+            queue.post(session, key, value, **options)
+
+
 def send(queue, key, value=None, **options):
     with queue.begin() as session:
         return queue.signal(session, key, value, **options)

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 
 from ...errors import NotTransactional
 
-__all__ = ["is_loaded", "mark_changed", "refuse_managed", "roll_back"]
+__all__ = ["is_loaded", "mark_changed", "refuse_managed", "remember", "roll_back"]
 
 _sessions: WeakKeyDictionary[sa.Connection, ref[Session]] = WeakKeyDictionary()
 """The managed Session behind each Connection, for a push on `session.connection()`."""
@@ -25,8 +25,7 @@ def is_loaded() -> bool:
     return "zope.sqlalchemy" in sys.modules
 
 
-@sa.event.listens_for(Session, "after_begin")
-def _remember(session: Session, transaction: object, connection: sa.Connection) -> None:
+def remember(session: Session, connection: sa.Connection) -> None:
     if _events_of(session) is not None:
         _sessions[connection] = ref(session)
 

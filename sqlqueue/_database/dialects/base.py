@@ -35,6 +35,7 @@ __all__ = [
     "Listener",
     "ListenerLost",
     "Untranslatable",
+    "commits_each_statement",
     "current_password",
     "driver_connection",
     "find_lanes_by_recursion",
@@ -667,6 +668,14 @@ def driver_connection(connection: sa.Connection) -> Any:
     """
     pooled = connection.connection
     return getattr(pooled, "driver_connection", None) or pooled.dbapi_connection
+
+
+def commits_each_statement(connection: sa.Connection) -> bool:
+    """
+    Whether the write that a connection has just sent is committed already. It may lead to any kind of database.
+    """
+    is_open = getattr(connection.connection.driver_connection, "in_transaction", None)  # SQLite's drivers
+    return is_open is False or _in_autocommit(connection.connection.dbapi_connection)
 
 
 def _in_autocommit(driver: Any) -> bool:

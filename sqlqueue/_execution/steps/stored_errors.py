@@ -13,7 +13,7 @@ import json
 from contextlib import suppress
 from typing import Any
 
-from .._jobs.failure import NOT_RECORDED, clean_text, words_of
+from ..._jobs.failure import NOT_RECORDED, clean_text, words_of
 
 __all__ = ["restore_error", "store_error"]
 
@@ -23,8 +23,8 @@ MAX_DEPTH = 3
 OS_ERROR_FIELDS = ("errno", "strerror", "filename")
 
 
-def store_error(error: BaseException, *, is_sensitive: bool) -> str:
-    return json.dumps(_stored(error, is_sensitive, MAX_DEPTH), separators=(",", ":"))
+def store_error(error: BaseException, *, is_sensitive: bool, **details: int) -> str:
+    return json.dumps(_stored(error, is_sensitive, MAX_DEPTH) | details, separators=(",", ":"))
 
 
 def restore_error(text: str) -> BaseException:

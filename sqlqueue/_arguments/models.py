@@ -1,0 +1,53 @@
+"""
+Models, dataclasses and enums in a value that has no annotation.
+"""
+
+from __future__ import annotations
+
+from dataclasses import is_dataclass
+from enum import Enum
+from typing import Any
+
+from ..errors import ArgumentError
+from .annotations import UnsupportedAnnotation
+from .json_codecs import MAX_LEVELS, NOT_SERIALIZABLE
+from .serialization import Serializer, read_value, write_value
+
+__all__ = ["write_with_models"]
+
+NOT_JSON = "which is not JSON serializable: pass text, numbers, lists, dicts, dataclasses or pydantic models"
+
+
+def write_with_models(value: object, place: str) -> str:
+    """
+    Write a value like one without an annotation, but each model as the JSON from which its class would restore it.
+
+    Raises:
+        ArgumentError: it cannot be serialized, or has a `Sensitive` field.
+    """
+    serializer = Serializer(place, Any)
+    try:
+        return write_value(serializer.encode(value))
+    except ArgumentError:
+        pass
+    try:
+        return write_value(serializer.encode(_without_models(value, place, MAX_LEVELS)))
+    except ArgumentError as error:
+        raise ArgumentError(str(error).replace(NOT_SERIALIZABLE, NOT_JSON)) from None
+
+
+def _without_models(value: Any, place: str, levels: int) -> Any:
+    kind = type(value)
+    if levels and issubclass(kind, list | tuple):
+        return [_without_models(item, place, levels - 1) for item in value]
+    if levels and issubclass(kind, dict):
+        return {key: _without_models(item, place, levels - 1) for key, item in value.items()}
+    if not (is_dataclass(kind) or issubclass(kind, Enum) or hasattr(kind, "model_fields")):
+        return value
+    try:
+        serializer = Serializer(place, kind)
+    except (NameError, UnsupportedAnnotation) as error:
+        raise ArgumentError(f"{place} cannot be serialized: {error}") from None
+    if serializer.is_sensitive:
+        raise ArgumentError(f"{place} has a Sensitive field, which would be stored as plain text")
+    return read_value(write_value(serializer.encode(value)), place)

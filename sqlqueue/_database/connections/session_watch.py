@@ -1,0 +1,34 @@
+"""
+Notices which connections the application's sessions use. Every transaction pays for this listener, so it is shared.
+"""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import Protocol
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from . import zope
+
+__all__ = ["session_watcher"]
+
+
+class SessionWatcher(Protocol):
+    """
+    Is told of each session that begins a transaction or takes a connection.
+    """
+
+    def add(self, session: Session, connection: sa.Connection | None = None, /) -> None: ...
+
+
+session_watcher: ContextVar[SessionWatcher | None] = ContextVar("sqlqueue_session_watcher", default=None)
+
+
+@sa.event.listens_for(Session, "after_begin")
+def _after_begin(session: Session, transaction: object, connection: sa.Connection) -> None:
+    if zope.is_loaded():
+        zope.remember(session, connection)
+    if (watcher := session_watcher.get()) is not None:
+        watcher.add(session, connection)

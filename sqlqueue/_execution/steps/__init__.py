@@ -1,0 +1,13 @@
+"""
+Runs the steps and waits of a handler.
+
+    runner.py         what a context calls: one step or wait from its name to its result, and the end of the handler
+    branches.py       steps at once: when each task of an async handler may go on
+    history.py        the stored steps, and the fenced writes of new ones
+    calls.py          calls the function of a step, in its transaction; retries.py counts its failures
+    waits.py          sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run
+    results.py        a step's result as JSON
+    errors.py         which errors are stored, and when they end the job; stored_errors.py has their format
+    uncommitted.py    steps that write in a transaction of the handler, which own_sessions.py finds
+    drift.py          warns when a run differs from the job's record
+"""

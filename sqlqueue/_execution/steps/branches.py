@@ -1,0 +1,362 @@
+"""
+Steps at once: decides when each task of an async handler may go on. Such a task is called a branch.
+
+A handler that awaits all steps itself never waits here. Once a branch calls a step, a coordinator applies these rules:
+
+1. Stored steps return first, one by one in the order of their ends, so that a replay takes the same path.
+2. An error is raised only when no step is in flight, and none starts meanwhile. So `except` and `finally` blocks run
+   after the other steps are recorded.
+3. New work stores the errors that were raised. So other branches pause while an error may be leaving the handler.
+4. The job is suspended when all branches wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from itertools import count
+from typing import Any, NamedTuple, TypeVar
+
+from ..._jobs.outcomes import Suspension
+from ..._runs.halting import Halted
+from ..._runs.handler_run import HandlerRun
+from ..timeouts import frames_of_coroutine
+from .suspending import suspend
+
+__all__ = ["Branches", "DatabaseTurns"]
+
+T = TypeVar("T")
+
+LOOP_TURNS = 12
+"""How often the event loop turns before each decision, so that results and errors pass through nested gathers."""
+PAUSE = 0.25
+"""Seconds for what the handler awaits outside of steps: its clean-up after an error, or a branch's way to a step."""
+BUSY_BRANCH_PAUSE = 2.0
+"""The same before a suspension, if a branch is known to be under way. It may as well wait for another branch."""
+
+
+class DatabaseTurns:
+    """
+    Lets the steps of a run use the database in turn, so they hold one connection and cannot deadlock each other.
+    """
+
+    def __init__(self, run: HandlerRun) -> None:
+        self.lock = asyncio.Lock()
+        self._run = run
+
+    async def in_thread(self, call: Callable[[], T]) -> T:
+        async with self.lock:
+            return await self._run.in_thread(call)
+
+
+class _Waiter(NamedTuple):
+    order: int
+    task: asyncio.Task[Any] | None
+    release: asyncio.Future[None]
+    wait: Suspension | None
+
+
+class Branches:
+    """
+    The tasks of one run that call steps.
+    """
+
+    def __init__(self, run: HandlerRun) -> None:
+        self.in_flight = 0
+        self._run = run
+        self._handler = run.task or asyncio.current_task()  # middleware may call a step before the handler
+        self._branches: set[asyncio.Task[Any]] = set()
+        self._flights: set[asyncio.Task[Any]] = set()
+        self._holds = 0
+        self._numbers = count()
+        self._coordinator: asyncio.Task[None] | None = None
+        self._changed = asyncio.Event()
+        self._changed_at = 0.0
+
+        self._replays: list[_Waiter] = []
+        self._starts: list[_Waiter] = []
+        self._errors: list[_Waiter] = []
+        self._parked: list[_Waiter] = []
+
+        self._raised_in: set[asyncio.Task[Any] | None] = set()
+        """The tasks that have had an error since new work last started."""
+        self._raised_at = 0.0
+        self._late_error: BaseException | None = None
+        self._is_unwinding = False
+        self._has_cancelled_handler = False
+        self._has_returned = False
+        self._is_closed = False
+
+    # --- for a step or a wait
+
+    def enter(self) -> int:
+        """
+        Note the calling task. Returns a number that orders this call among the others.
+        """
+        task = asyncio.current_task()
+        if task is not None and task is not self._handler:
+            if self._is_closed:
+                raise asyncio.CancelledError
+            if task not in self._branches:
+                self._branches.add(task)
+                task.add_done_callback(self._branch_ended)
+            self._coordinator = self._coordinator or asyncio.create_task(self._coordinate())
+        return next(self._numbers)
+
+    @property
+    def is_in_branch(self) -> bool:
+        return asyncio.current_task() is not self._handler
+
+    @property
+    def is_failing(self) -> bool:
+        """
+        Whether an error explains a cancellation, as in a TaskGroup. Unlike a timeout, it comes again in a replay.
+        """
+        if not self._raised_in:
+            ended = [task for task in self._branches if task.done() and not task.cancelled()]
+            self._raised_in.update(task for task in ended if task.exception() is not None)
+        return bool(self._raised_in) or self._is_closed or self._run.halted_by is not None
+
+    async def holding(self, work: Awaitable[T]) -> T:
+        """
+        Await something on which the next decision depends.
+        """
+        self._holds += 1
+        try:
+            return await work
+        finally:
+            self._holds -= 1
+            self._note_change()
+
+    async def wait_to_replay(self, position: int) -> None:
+        await self._wait_in(self._replays, position)
+
+    async def wait_to_start(self, number: int) -> None:
+        await self._wait_in(self._starts, number)
+
+    async def wait_to_raise(self, number: int, error: BaseException) -> None:
+        await self._wait_in(self._errors, number)
+        if self._has_returned:
+            self._late_error = self._late_error or error
+
+    async def park(self, number: int, wait: Suspension) -> None:
+        """
+        Suspend the job as soon as no branch can go on. Returns if the wait has to be checked again before that.
+        """
+        if self._coordinator is None:
+            suspend(self._run, [wait])
+        await self._wait_in(self._parked, number, wait)
+
+    def unwind(self) -> None:
+        """
+        Make sure that a halt reaches the handler. `gather(return_exceptions=True)` would return it as a value.
+        """
+        if self.is_in_branch and not (self._is_unwinding or self._has_returned or self._is_closed):
+            assert self._handler is not None
+            self._has_cancelled_handler = self._handler.cancel()
+        self._is_unwinding = True
+
+    async def fly(self, work: Coroutine[Any, Any, T]) -> T:
+        """
+        Do new work. A TaskGroup that cancels it for another task's error has to wait until it is recorded.
+        """
+        self.in_flight += 1
+        try:
+            return await (work if self._coordinator is None else self._shielded(work))
+        finally:
+            self.in_flight -= 1
+            self._note_change()
+
+    # --- for the end of the handler
+
+    async def close(self, error: BaseException | None) -> None:
+        """
+        Wait for the steps in flight, and cancel the branches that wait. Raises an error that no handler could see.
+        """
+        if self._coordinator is None:
+            return
+        assert self._handler is not None
+        if self._has_cancelled_handler:
+            self._handler.uncancel()
+        try:
+            if error is None and not self._run.timed_out:
+                self._has_returned = True
+                await _let_tasks_run()
+                while self.in_flight or self._holds or self._starts or self._replays or self._errors:
+                    await asyncio.sleep(PAUSE / 10)
+                    await _let_tasks_run()
+            self._stop()
+            if self._flights and not (self._run.timed_out or type(error) is asyncio.CancelledError):
+                await asyncio.wait(self._flights)
+        finally:
+            self._stop()
+            for flight in self._flights:
+                flight.cancel()
+            if self._flights:
+                await asyncio.wait(self._flights)
+            self._coordinator = None
+        if self._late_error is not None:
+            raise self._late_error
+        if self._has_cancelled_handler and not self._handler.cancelling():
+            raise Halted
+
+    def _stop(self) -> None:
+        assert self._coordinator is not None
+        self._is_closed = True
+        self._coordinator.cancel()
+        for waiter in (*self._replays, *self._starts, *self._errors, *self._parked):
+            waiter.release.cancel()
+
+    # --- steps in flight
+
+    async def _shielded(self, work: Coroutine[Any, Any, T]) -> T:
+        flight = asyncio.create_task(work)
+        self._flights.add(flight)
+        flight.add_done_callback(self._flight_ended)
+        try:
+            await asyncio.wait([flight])
+        except asyncio.CancelledError:
+            await self.holding(self._cancel(flight))
+            raise
+        return flight.result()
+
+    async def _cancel(self, flight: asyncio.Task[Any]) -> None:
+        try:
+            await _let_tasks_run()
+            if self.is_failing or any(map(_is_leaving_task_group, (self._handler, *self._branches))):
+                await self._let_finish(flight)
+        finally:
+            flight.cancel()
+            await asyncio.wait([flight])
+
+    async def _let_finish(self, flight: asyncio.Task[Any]) -> None:
+        """
+        Wait for at most a lease, as the cancellation may also come from a timeout around a call that hangs.
+        """
+        held = self._run.held
+        give_up_at = _now() + held.delivery.lease_seconds
+        while not (flight.done() or self._run.timed_out or held.lost or held.outcome) and _now() < give_up_at:
+            await asyncio.wait([flight], timeout=PAUSE)
+
+    def _flight_ended(self, flight: asyncio.Task[Any]) -> None:
+        self._flights.discard(flight)
+        if not flight.cancelled():
+            flight.exception()  # its branch raises it, unless that was cancelled
+
+    def _branch_ended(self, task: asyncio.Task[Any]) -> None:
+        if self._run.halted_by is not None and not task.cancelled():
+            task.exception()  # or asyncio would log the halt
+        self._note_change()
+
+    # --- the coordinator
+
+    async def _wait_in(self, line: list[_Waiter], order: int, wait: Suspension | None = None) -> None:
+        if self._is_closed and self.is_in_branch:
+            raise asyncio.CancelledError
+        if self._coordinator is not None:
+            release = asyncio.get_running_loop().create_future()
+            heapq.heappush(line, _Waiter(order, asyncio.current_task(), release, wait))
+            self._note_change()
+            await release
+
+    def _note_change(self) -> None:
+        if self._coordinator is not None:
+            self._changed_at = _now()
+            self._changed.set()
+
+    async def _coordinate(self) -> None:
+        while True:
+            await _let_tasks_run()
+            self._changed.clear()
+            pause = None if self._holds else self._decide()
+            if pause != 0:
+                timer = None if pause is None else asyncio.get_running_loop().call_later(pause, self._changed.set)
+                try:
+                    await self._changed.wait()
+                finally:
+                    if timer is not None:
+                        timer.cancel()
+
+    def _decide(self) -> float | None:
+        """
+        Let the next tasks go on. Returns the seconds until the next decision, or None if that needs a change.
+        """
+        if self._replays:
+            _release([heapq.heappop(self._replays)])
+            return 0
+        for line in (self._starts, self._errors, self._parked):
+            line[:] = sorted(waiter for waiter in line if not waiter.release.cancelled())
+        if self._run.halted_by is not None and (self._starts or self._parked):
+            _release(self._starts)
+            _release(self._parked)
+            return 0
+        if self._errors:
+            return None if self.in_flight else self._raise_errors()
+        if self._starts:
+            return self._start_work()
+        return self._suspend_if_idle() if self._parked and not self._has_returned else None
+
+    def _raise_errors(self) -> float:
+        self._raised_in.update(waiter.task for waiter in self._errors)
+        self._raised_at = _now()
+        _release(self._errors)
+        _release(self._parked)  # going on waiting is new work, so it stores the errors
+        return 0
+
+    def _start_work(self) -> float:
+        has_caught = any(waiter.task is self._handler or waiter.task in self._raised_in for waiter in self._starts)
+        left = self._raised_at + PAUSE - _now()
+        if self._raised_in and not has_caught and left > 0:
+            return left
+        self._raised_in.clear()
+        self._branches = {task for task in self._branches if not task.done()}
+        _release(self._starts)
+        return 0
+
+    def _suspend_if_idle(self) -> float | None:
+        waits = [waiter.wait for waiter in self._parked if waiter.wait is not None]
+        if self.in_flight:
+            return self._wake_due_waits()
+        parked = {waiter.task for waiter in self._parked}
+        is_busy = any(not task.done() and task not in parked for task in self._branches)
+        left = self._changed_at + (BUSY_BRANCH_PAUSE if is_busy else PAUSE) - _now()
+        if left > 0:
+            return left
+        with suppress(Halted):
+            suspend(self._run, waits)
+        return 0
+
+    def _wake_due_waits(self) -> float:
+        """
+        A short backoff or sleep does not have to wait for a long step in another branch.
+        """
+        if (left := self._changed_at + PAUSE - _now()) > 0:
+            return left
+        now = self._run.delivery.clock()
+        due = [waiter for waiter in self._parked if waiter.wait is not None and waiter.wait.ends <= now]
+        _release(due)
+        self._parked[:] = [waiter for waiter in self._parked if not waiter.release.done()]
+        return PAUSE
+
+
+def _release(line: list[_Waiter]) -> None:
+    for waiter in line:
+        if not waiter.release.done():
+            waiter.release.set_result(None)
+    line.clear()
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+async def _let_tasks_run() -> None:
+    for _ in range(LOOP_TURNS):
+        await asyncio.sleep(0)
+
+
+def _is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
+    frames = () if task is None else frames_of_coroutine(task.get_coro())
+    return any(frame.f_code.co_qualname == "TaskGroup.__aexit__" for frame in frames)

@@ -1,0 +1,287 @@
+"""
+Calls the function of a step, and stores how that has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NoReturn
+
+import sqlalchemy as sa
+
+from ..._database.connections import zope
+from ..._database.queue_database import QueueDatabase
+from ..._jobs.faults import blame
+from ..._jobs.findings import EXCUSED
+from ..._jobs.middleware import raise_outcome
+from ..._jobs.outcomes import Release, Retry, cause_of
+from ..._jobs.registry import Registry
+from ..._jobs.steps import StepFunction, current_step
+from ..._producer.run_sessions import sessions_of
+from ..._runs.collaborators import BlockingCaller
+from ..._runs.halting import Halted, fail_job, halt
+from ..._runs.handler_run import HandlerRun
+from ..._steps.records import FAILED, WAITING, Step
+from ...errors import JobTimeout, NotTransactional, StaleDelivery
+from ..greenlets import await_only, can_await, greenlet_spawn
+from ..handler_sessions import HandlerSession
+from ..run_writes import halt_as_stale
+from ..transactional import run_step_in_session
+from .branches import DatabaseTurns
+from .drift import checksum_of, warn_of_drift
+from .errors import StepErrors
+from .history import StepHistory
+from .results import StepResults
+from .retries import StepRetries, failures_in
+from .stored_errors import restore_error, store_error
+from .uncommitted import UncommittedSteps
+
+__all__ = ["StepCalls"]
+
+
+class StepCalls:
+    """
+    The steps of one run that have a function.
+    """
+
+    def __init__(
+        self,
+        run: HandlerRun,
+        database: QueueDatabase,
+        registry: Registry,
+        *,
+        history: StepHistory,
+        errors: StepErrors,
+        uncommitted: UncommittedSteps,
+        turns: DatabaseTurns,
+    ) -> None:
+        self._run = run
+        self._database = database
+        self._registry = registry
+        self._history = history
+        self._errors = errors
+        self._uncommitted = uncommitted
+        self._turns = turns
+        self._results = StepResults(history, errors)
+        self._retries = StepRetries(run, history)
+
+    def check(self, name: str, function: StepFunction) -> None:
+        if function.signature.has_secrets and not self._run.is_sensitive:  # for the rest of the run
+            self._run.is_sensitive = True
+            self._run.has_secret_step = True
+        self._results.check_annotation(name, function.signature)
+
+    def call(self, function: StepFunction, step: Step) -> Any:
+        """
+        Return the result of a step: the stored one, or that of its function.
+
+        Raises:
+            StillWaiting: its next try is not due yet.
+        """
+        if step.state != WAITING:
+            return self._replay(step, function)
+        step = self._begin(step, function)
+        while step.state == WAITING:
+            if (backoff := self._open_backoff(step)) is not None:
+                self._retries.end_backoff(backoff)
+            try:
+                step = self._try(step, function)
+            except BaseException as error:
+                self._raise_unless_counted(step, function, error)
+                self._count_failure(step, function, error)
+        return self._deliver(step, function)
+
+    async def call_async(self, function: StepFunction, step: Step) -> Any:
+        if step.state != WAITING:
+            return self._replay(step, function)
+        step = self._begin(step, function)
+        while step.state == WAITING:
+            if (backoff := self._open_backoff(step)) is not None:
+                await self._turns.in_thread(partial(self._retries.end_backoff, backoff))
+            try:
+                step = await self._try_async(step, function)
+            except BaseException as error:
+                self._raise_unless_counted(step, function, error)
+                await self._turns.in_thread(partial(self._count_failure, step, function, error))
+        return self._deliver(step, function)
+
+    def _replay(self, step: Step, function: StepFunction) -> Any:
+        if step.checksum is not None and self._checksum(function) not in (None, step.checksum):
+            difference = f"passes other arguments to the step {step.name!r} than when it ran, and it does not run again"
+            warn_of_drift(self._run, difference)
+        if step.state == FAILED:
+            advice = (
+                f"this error of the step {step.name!r} is stored, because the handler went on after it: "
+                f"run the step again with {self._errors.rewind_command(step.name)}, "
+                "and use context.retrying() to retry it before the handler sees an error"
+            )
+            raise self._errors.lasting(restore_error(str(step.error)), advice)
+        return self._results.of_step(step, function.signature)
+
+    def _begin(self, step: Step, function: StepFunction) -> Step:
+        first_try = self._retries.backoff_of(step.name) or step
+        return step._replace(started_at=first_try.started_at, checksum=self._checksum(function))
+
+    def _checksum(self, function: StepFunction) -> int | None:
+        return None if self._run.is_sensitive else checksum_of(function.args, function.kwargs)
+
+    def _deliver(self, step: Step, function: StepFunction) -> Any:
+        result = self._results.of_step(step, function.signature)
+        self._uncommitted.halt_if_stopping()
+        return result
+
+    # --- errors
+
+    def _open_backoff(self, step: Step) -> Step | None:
+        backoff = self._retries.backoff_of(step.name)
+        if backoff is not None and backoff.state == FAILED:  # the run that made the last try was interrupted
+            self._give_up(step, backoff, restore_error(str(backoff.error)))
+        return backoff if backoff is not None and backoff.state == WAITING else None
+
+    def _raise_unless_counted(self, step: Step, function: StepFunction, error: BaseException) -> None:
+        """
+        Pass the error of a try on to the handler, unless the step has retries of its own that count it.
+        """
+        if type(error) is TypeError and (mismatch := function.mismatch()) is not None:
+            fail_job(self._run, TypeError(f"the arguments of the step {step.name!r} do not fit: {mismatch}"))
+        if function.policy is not None and function.policy.counts(error) and not self._run.timed_out:
+            return
+        if isinstance(error, Release | Retry | JobTimeout):
+            self._errors.unstorable = error
+        elif not isinstance(error, Exception):
+            self._errors.note_interruption(step.name)
+        else:
+            self._store_if_caught(step, store_error(error, is_sensitive=self._run.is_sensitive))
+        raise error
+
+    def _count_failure(self, step: Step, function: StepFunction, error: Any) -> None:
+        assert function.policy is not None
+        backoff = self._retries.count_failure(step, function.policy, error)
+        if backoff.state == FAILED:
+            self._give_up(step, backoff, cause_of(error))
+        if backoff.state != WAITING:
+            self._uncommitted.halt_if_stopping()
+
+    def _give_up(self, step: Step, backoff: Step, error: BaseException) -> NoReturn:
+        self._store_if_caught(step, str(backoff.error))
+        advice = f"context.retrying() has given up on the step {step.name!r} after attempt {failures_in(backoff)}"
+        raise self._errors.lasting(error, advice)
+
+    def _store_if_caught(self, step: Step, error: str) -> None:
+        self._errors.store_if_caught(step.name, partial(self._history.record, step._replace(state=FAILED, error=error)))
+
+    # --- one try
+
+    def _try(self, step: Step, function: StepFunction) -> Step:
+        token = current_step.set(function)
+        try:
+            if function.signature.session_type is not None:
+                return self._run_in_session(step, function, function)
+            with self._uncommitted.watching(function) as owners:
+                value = function()
+            return self._uncommitted.record(self._finished(step, function, value), owners)
+        finally:
+            current_step.reset(token)
+
+    async def _try_async(self, step: Step, function: StepFunction) -> Step:
+        def call_in_greenlet(session: object) -> Any:
+            return await_only(function.call_async(session))
+
+        token = current_step.set(function)
+        try:
+            if function.signature.session_type is not None:
+                async with self._turns.lock:
+                    if self._run.halted_by is not None:
+                        raise Halted
+                    return await greenlet_spawn(self._run_in_session, step, function, call_in_greenlet)
+            with self._uncommitted.watching(function) as owners:
+                value = await function.call_async()
+            finished = self._finished(step, function, value)
+            return await self._turns.in_thread(partial(self._uncommitted.record, finished, owners))
+        finally:
+            current_step.reset(token)
+
+    def _finished(self, step: Step, function: StepFunction, value: object) -> Step:
+        try:
+            raise_outcome(value)
+        except TypeError:
+            problem = f"the step {step.name!r} returned a {type(value).__name__} that is never run"
+            fail_job(self._run, TypeError(f"{problem}: return a list, or use step_async() for an async function"))
+        sessions = self._run.sessions
+        if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
+            problem = f"the step {step.name!r} has left an enqueue() uncommitted"
+            fail_job(self._run, NotTransactional(f"{problem}: commit it, or let the step take a Session"))
+        if step.checksum is not None and step.checksum != self._checksum(function):  # it changes its arguments
+            step = step._replace(checksum=None)
+        return self._results.finished(step, function.signature, value)
+
+    def _run_in_session(self, step: Step, function: StepFunction, call: Callable[[Any], Any]) -> Step:
+        """
+        Commit the function's writes together with the record of its step.
+        """
+        run = self._run
+        sessions = sessions_of(run)
+        is_own_error = False
+        recorded: list[Step] = []
+
+        def work(session: HandlerSession) -> Step:
+            nonlocal is_own_error
+            zope.refuse_managed(session.sync)
+            sessions.step = function
+            sessions.handler = (self._database, session.argument, session.sync)
+            run.transaction = _StepTransaction(run)
+            is_own_error = True
+            finished = self._finished(step, function, call(session.argument))
+            if run.is_halt_final:  # it may have swallowed the refusal of a commit, which has rolled it back
+                raise Halted
+            if run.timed_out:
+                raise JobTimeout("the step has returned after the timeout, so what it has written is rolled back")
+            return finished
+
+        def record(connection: sa.Connection, finished: Step) -> None:
+            nonlocal is_own_error
+            is_own_error = False
+            if run.host.store is not None:
+                self._history.record_in(connection, self._database.tables, finished)
+            recorded.append(finished)
+
+        try:
+            run_step_in_session(self._database, run, function.signature.session_type, work, record)
+        except Exception as error:
+            if isinstance(error, StaleDelivery) and not is_own_error:
+                halt_as_stale(run)
+            if not (recorded and self._was_committed(step.name)):
+                run.fault = blame(self._registry, [run.held], run.fault)
+                if run.fault in EXCUSED or run.is_halt_final or not is_own_error:
+                    halt(run, error)
+                run.fault = None
+                raise
+            run.fault = None
+        finally:
+            sessions.handler = None
+            sessions.step = None
+            run.transaction = None
+        self._history.note_commit(finishes_step=True)
+        return recorded[0]
+
+    def _was_committed(self, name: str) -> bool:
+        if self._run.timed_out:
+            return False
+        ask = partial(self._history.was_committed, name)
+        return await_only(self._run.in_thread(ask)) if self._run.is_async and can_await() else ask()
+
+
+class _StepTransaction:
+    """
+    The `RunTransaction` of a step, which allows no checkpoints.
+    """
+
+    blocking_calls: BlockingCaller | None = None
+
+    def __init__(self, run: HandlerRun) -> None:
+        self._run = run
+
+    def commit_page(self, operation: object, /) -> None:
+        problem = "context.checkpoint() cannot be called inside a step that takes a session, which commits once"
+        fail_job(self._run, RuntimeError(problem))

@@ -1,0 +1,106 @@
+"""
+The errors that a run's steps and waits have raised to its handler.
+
+An error is stored only if the handler goes on to new work, which may compensate for it. Any other error is retried.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable
+from contextlib import suppress
+
+from ..._jobs.outcomes import cause_of
+from ..._runs.halting import halt
+from ..._runs.handler_run import HandlerRun
+from ...errors import StepError
+
+__all__ = ["StepErrors"]
+
+MAX_CAUSES = 20
+
+
+class StepErrors:
+    """
+    Stores the errors that the handler has caught, and knows those that another attempt would only repeat.
+    """
+
+    def __init__(self, run: HandlerRun) -> None:
+        self.unstorable: Exception | None = None
+        """
+        Ends a handler that goes on after an error that is never stored.
+
+        It might compensate for a step that succeeds later.
+        """
+        self._run = run
+        self._unraised: dict[str, Callable[[], object]] = {}
+        self._raised: list[Callable[[], object]] = []
+        self._lasting: list[tuple[BaseException, str]] = []
+
+    @property
+    def has_caught(self) -> bool:
+        return bool(self._raised)
+
+    def store_if_caught(self, name: str, store: Callable[[], object]) -> None:
+        self._unraised[name] = store
+
+    def note_raised(self, name: str) -> None:
+        """
+        Note that the handler gets the error of this step now. It may have waited for other steps in flight.
+        """
+        if (store := self._unraised.pop(name, None)) is not None:
+            self._raised.append(store)
+
+    def note_interruption(self, name: str) -> None:
+        self.unstorable = StepError(
+            f"the step {name!r} was interrupted, and the handler continued: put the timeout inside its function"
+        )
+
+    def halt_if_unstorable(self) -> None:
+        if self.unstorable is not None:
+            halt(self._run, self.unstorable)
+
+    def store_caught(self) -> None:
+        """
+        Store the errors that were raised. Call it before any new work.
+        """
+        while self._raised:
+            self._raised[0]()
+            del self._raised[0]
+
+    def lasting(self, error: BaseException, advice: str) -> BaseException:
+        """
+        Note an error that each further attempt would raise again, and return it.
+        """
+        self._lasting.append((error, advice))
+        return error
+
+    def rewind_command(self, name: str) -> str:
+        return f"«sqlqueue failed retry --id {self._run.delivery.id} --from-step {shlex.quote(name)}»"
+
+    def advice_for(self, error: BaseException) -> str | None:
+        """
+        What to do about an error that has escaped the handler. None if another attempt may help.
+        """
+        if self._lasting:
+            with suppress(Exception):  # an application's exception may override any attribute
+                return self._advice_for(cause_of(error), MAX_CAUSES)
+        return None
+
+    def clear(self) -> None:
+        self._lasting.clear()  # their tracebacks hold the handler's variables
+
+    def _advice_for(self, error: BaseException, depth: int) -> str | None:
+        for known, advice in self._lasting:
+            if known is error:
+                return advice
+            if isinstance(error, AttributeError) and error.obj is known:
+                return (
+                    "a stored error has only its message and its plain attributes: "
+                    "look at the original inside the step, and raise an error of your own"
+                )
+        if depth and isinstance(error, BaseExceptionGroup):
+            found = [self._advice_for(member, depth - 1) for member in error.exceptions]
+            return found[0] if all(found) else None
+        # Not `__context__`: a compensation that fails inside the `except` block has to be retried.
+        return self._advice_for(error.__cause__, depth - 1) if depth and error.__cause__ is not None else None

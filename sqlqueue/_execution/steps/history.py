@@ -1,0 +1,295 @@
+"""
+The stored steps of one run.
+
+The handler starts from its top, and each step or wait first looks here whether it has ended before.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import NoReturn, TypeVar
+
+import sqlalchemy as sa
+
+from ..._database import DATABASE_ERRORS, database_of, is_temporary
+from ..._database.errors import is_busy_database
+from ..._database.schema import Tables
+from ..._database.versions import require_v4
+from ..._driver.own_row import lock_delivery
+from ..._jobs.backoff import MAX_DURATION
+from ..._jobs.outcomes import Fail, NotStarted
+from ..._jobs.own_headers import STEPS
+from ..._jobs.steps import Kind
+from ..._runs.halting import fail_job, halt
+from ..._runs.handler_run import HandlerRun
+from ..._steps.records import (
+    DONE,
+    RETURNED,
+    WAITING,
+    Step,
+    delete_steps,
+    find_namesakes,
+    insert_finished_step,
+    insert_step,
+    load_steps,
+    replace_step,
+)
+from ..._steps.signals import KeyIsLocked
+from ...errors import StaleDelivery, StepError
+from ..run_writes import halt_as_stale, update_own_row, write_when_connected
+
+__all__ = ["Operation", "StepFailed", "StepHistory"]
+
+T = TypeVar("T")
+Operation = Callable[[sa.Connection, Tables], T]
+
+RECORD_PAUSE = 0.2
+"""Seconds between the tries to record a step while the database is away."""
+
+
+class StepFailed(Fail):
+    """
+    Fails a job that cannot go on with its steps. The message quotes no value.
+    """
+
+
+class StepHistory:
+    """
+    Reads and writes the steps of a run. Only one of its statements may be under way at a time.
+
+    An error of its own statements halts the run: a handler that caught it would mistake it for the error of a step, and
+    might compensate for one that has committed.
+    """
+
+    def __init__(self, run: HandlerRun) -> None:
+        self.is_loaded = False
+        self.stored: dict[tuple[Kind, str], Step] = {}
+        self.returned: list[Step] = []
+        """The forgotten waits whose values the job gets again, the oldest first."""
+        self._run = run
+        self._positions: dict[tuple[Kind, str], int] = {}
+        self._loaded_at = datetime.now(UTC)
+        """By the database's clock, if there is one."""
+        self._clock_at_load = run.delivery.clock()
+        self._last_start = datetime.min.replace(tzinfo=UTC)
+        self._has_combined_write = False
+        """One statement can store a step and update the job."""
+
+    def load(self) -> None:
+        """
+        Read the job's steps, unless that was done before.
+        """
+        if self.is_loaded:
+            return
+        for position, step in enumerate([] if self._run.host.store is None else self._read_steps()):
+            self._last_start = max(self._last_start, step.started_at)
+            if step.state == RETURNED:
+                self.returned.append(step)
+                continue
+            self.remember(step)
+            if step.state != WAITING:
+                self._positions[step.kind, step.name] = position
+        self.is_loaded = True
+
+    def remember(self, step: Step) -> Step:
+        self.stored[step.kind, step.name] = step
+        return step
+
+    def position(self, kind: Kind, name: str) -> int | None:
+        """
+        Where a step stands among those that had ended before this run. None if it is not among them.
+        """
+        return self._positions.get((kind, name))
+
+    def database_time(self) -> datetime:
+        return self._loaded_at + timedelta(seconds=self._run.delivery.clock() - self._clock_at_load)
+
+    def new_step(self, kind: Kind, name: str) -> Step:
+        """
+        A step that begins now, and after all others of the job.
+        """
+        self._last_start = max(self.database_time(), self._last_start + timedelta.resolution)
+        return Step(kind, name, self._last_start)
+
+    def end_of(self, wait: Step) -> float:
+        """
+        When a wait ends at the latest, by the clock of the delivery.
+        """
+        if wait.due_at is None:
+            return self._clock_at_load + MAX_DURATION
+        if wait.due_at <= wait.started_at:
+            return self._clock_at_load
+        return self._clock_at_load + (wait.due_at - self._loaded_at).total_seconds()
+
+    def read(self, operation: Operation[T], *, autocommit: bool = False) -> T:
+        assert self._run.host.store is not None
+        with self._halting():
+            result: T = self._run.shielded(self._run.host.store.read)(operation, autocommit=autocommit)
+            return result
+
+    def write(self, operation: Operation[Step]) -> Step:
+        """
+        Store or end a wait, in a transaction that has locked the job's row, if the job is still ours.
+        """
+        with self._halting():
+            return self.remember(self._run.shielded(self._write_fenced)(operation))
+
+    def record(self, step: Step) -> Step:
+        """
+        Store how a call of a step's function has ended.
+
+        The next run would repeat the call, so this outlasts an outage for as long as the lease does.
+        """
+        if self._run.host.store is not None:
+            with self._halting():
+                self._run.shielded(self._record_patiently)(step)
+        return self.remember(step)
+
+    def record_in(self, connection: sa.Connection, tables: Tables, step: Step) -> None:
+        """
+        Store a finished step in its own transaction. If that has locked the job, only `_lock_job` renews the lease.
+
+        Raises:
+            StaleDelivery: the job is not ours any more.
+        """
+        may_combine = self._has_combined_write and not self._run.held.has_lock()
+        if not (may_combine and self._insert_in_one_statement(connection, tables, step)):
+            self._lock_job(connection, tables, finishes_step=True)
+            insert_step(connection, tables, self._run.delivery.id, step)
+
+    def was_committed(self, name: str) -> bool:
+        """
+        Whether the COMMIT of a step was applied although it has raised.
+        """
+        with self._halting():
+            return self._run.host.store is not None and self._run.shielded(self._is_stored)(name)
+
+    def note_commit(self, *, finishes_step: bool) -> None:
+        """
+        Bring the delivery up to date with what a step has written to the job's row.
+        """
+        run = self._run
+        attempt = self._attempt(finishes_step)
+        if attempt != run.delivery.attempt or not run.delivery.has_steps:
+            run.held.note(attempt=attempt, has_steps=True)
+            if run.resumed_at is not None:  # or a checkpoint would restore the old count
+                run.resumed_at = (run.resumed_at[0], attempt)
+        if finishes_step and run.held.findings.free_retries:
+            run.held.learn(free_retries=0)
+
+    def fail(self, name: str, problem: str) -> NoReturn:
+        fail_job(self._run, StepFailed(f"the step {name!r} {problem}"))
+
+    def _record_patiently(self, step: Step) -> None:
+        run = self._run
+        give_up_at = time.monotonic() + run.delivery.lease_seconds
+        may_exist = (step.kind, step.name) in self.stored
+        while True:
+            began = time.monotonic()
+            try:
+                self._record_once(step, may_exist=may_exist)
+                return
+            except DATABASE_ERRORS as error:
+                now = time.monotonic()
+                has_time = min(run.held.lease_left, give_up_at - now) > now - began + RECORD_PAUSE
+                if not (has_time and is_temporary(error) and run.host.test_connection is None):
+                    self._give_up(step, error)
+            may_exist = True
+            time.sleep(RECORD_PAUSE)
+
+    def _give_up(self, step: Step, error: Exception) -> NoReturn:
+        if is_busy_database(error):
+            self.fail(
+                step.name,
+                "has run, but cannot be recorded, because SQLite stays locked: "
+                "if the handler has an uncommitted write of its own, commit that before the step",
+            )
+        halt(self._run, error)
+
+    def _record_once(self, step: Step, *, may_exist: bool) -> None:
+        finishes_step = step.kind == Kind.STEP and step.state == DONE
+        if finishes_step and self._has_combined_write and not may_exist:
+            insert = partial(self._insert_in_one_statement, step=step)
+            if write_when_connected(self._run, insert, autocommit=True):
+                self.note_commit(finishes_step=True)
+                return
+        store = partial(replace_step if may_exist else insert_step, job_id=self._run.delivery.id, step=step)
+        self._write_fenced(store, finishes_step=finishes_step)
+
+    def _write_fenced(self, operation: Operation[Step], *, finishes_step: bool = False) -> Step:
+        def fenced(connection: sa.Connection, tables: Tables) -> Step:
+            self._lock_job(connection, tables, finishes_step=finishes_step)
+            return operation(connection, tables)
+
+        step = write_when_connected(self._run, fenced)
+        self.note_commit(finishes_step=finishes_step)
+        return step
+
+    def _attempt(self, finishes_step: bool) -> int:
+        """
+        A finished step gives the job its attempts back. This run then counts as the first.
+        """
+        return 1 if finishes_step and not self._run.delivery.is_marked else self._run.delivery.attempt
+
+    def _lock_job(self, connection: sa.Connection, tables: Tables, *, finishes_step: bool) -> None:
+        """
+        Lock the job's row by updating its attempts, and mark it as having steps.
+
+        Raises:
+            StaleDelivery: the job is not ours any more.
+        """
+        header = None if self._run.delivery.has_steps else STEPS.entry(True)
+        update_own_row(connection, tables, self._run, {"attempts": self._attempt(finishes_step)}, header)
+
+    def _is_stored(self, name: str) -> bool:
+        def look(connection: sa.Connection, tables: Tables) -> bool:
+            # The lock waits for a commit that is still in progress.
+            if not lock_delivery(connection, tables, *self._run.held.lease):
+                raise StaleDelivery("step", self._run.delivery.id)
+            steps, _ = load_steps(connection, tables, self._run.delivery.id)
+            return any(step.kind == Kind.STEP and step.name == name for step in steps)
+
+        return write_when_connected(self._run, look)
+
+    def _insert_in_one_statement(self, connection: sa.Connection, tables: Tables, step: Step) -> bool:
+        attempt = self._attempt(finishes_step=True)
+        return insert_finished_step(connection, tables, self._run.delivery, step, attempt=attempt)
+
+    def _read_steps(self) -> list[Step]:
+        delivery = self._run.delivery
+
+        def load(connection: sa.Connection, tables: Tables) -> tuple[list[Step], bool, bool, datetime]:
+            require_v4(connection, tables, "a job with steps")
+            self._has_combined_write = database_of(connection.dialect).writes_two_tables
+            if delivery.has_steps:
+                steps, now = load_steps(connection, tables, delivery.id)
+                return steps, False, False, now
+            return [], *find_namesakes(connection, tables, delivery.id)
+
+        steps, has_failed_twin, has_leftovers, self._loaded_at = self.read(load, autocommit=True)
+        self._clock_at_load = delivery.clock()
+        if has_failed_twin:  # in the failed table this job gets a new id
+            problem = "a failed job has the same id, so their steps would be mixed up: retry this job"
+            fail_job(self._run, StepFailed(problem))
+        if has_leftovers:
+            with self._halting():
+                write_when_connected(self._run, partial(delete_steps, job_ids=[delivery.id]))
+        return steps
+
+    @contextmanager
+    def _halting(self) -> Iterator[None]:
+        try:
+            yield
+        except KeyIsLocked:
+            raise
+        except StepError as error:
+            fail_job(self._run, error)
+        except StaleDelivery:
+            halt_as_stale(self._run)
+        except Exception as error:
+            is_outage = is_temporary(error) and not self._run.timed_out  # a JobTimeout is an OSError
+            halt(self._run, NotStarted(str(getattr(error, "orig", None) or error)) if is_outage else error)

@@ -1,0 +1,160 @@
+"""
+The join of a handler: pushes its children once, and collects their results.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from ..._database.schema import Tables
+from ..._jobs.delivery import Lineage
+from ..._jobs.job import BoundJob
+from ..._jobs.outcomes import Suspension
+from ..._jobs.own_headers import CHILD
+from ..._jobs.registry import Registry
+from ..._jobs.steps import Kind
+from ..._jobs.stored_keys import stored_order
+from ..._jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
+from ..._producer.pusher import Pusher
+from ..._runs.halting import fail_job
+from ..._runs.handler_run import HandlerRun
+from ..._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
+from ..._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
+from ..._workflows.batches import mark_stopped
+from ...errors import JoinFailed, JoinTimeout, OptionError
+from .drift import warn_of_drift
+from .errors import StepErrors
+from .history import StepHistory
+from .results import StepResults
+from .suspending import StillWaiting
+
+__all__ = ["Joins"]
+
+MAX_CHILDREN = 10_000
+
+
+class Joins:
+    """
+    The joins of one run.
+    """
+
+    def __init__(
+        self, run: HandlerRun, registry: Registry, pusher: Pusher, history: StepHistory, errors: StepErrors
+    ) -> None:
+        self._run = run
+        self._registry = registry
+        self._pusher = pusher
+        self._history = history
+        self._errors = errors
+        self._results = StepResults(history, errors)
+
+    def collect(self, step: Step, jobs: Iterable[Any]) -> list[Any] | JoinFailed:
+        """
+        Return the results of a stored join, or the error to raise.
+
+        Raises:
+            StillWaiting: some children have not ended.
+        """
+        is_over, children = (True, ()) if step.batch is None else self._history.read(partial(self._read_join, step))
+        if isinstance(jobs, Sequence) and len(jobs) != len(children):
+            difference = f"passes {len(jobs)} jobs to the join {step.name!r}, which keeps its {len(children)} children"
+            warn_of_drift(self._run, difference)
+        if step.state == WAITING and step.batch is not None:
+            ends = self._history.end_of(step)
+            if not is_over and self._run.delivery.clock() < ends:
+                raise StillWaiting(Suspension(Kind.JOIN, ends, batches=(step.batch,)))
+            step = self._end_join(step, children, is_over=is_over)
+        # As they were when the join ended: a child may have been retried since.
+        failures = {int(index): text for index, text in json.loads(step.error or "{}").items()}
+        results = [None if index in failures else self._result(step.name, row) for index, row in enumerate(children)]
+        if step.state == DONE:
+            return results
+        return (JoinFailed if step.state == FAILED else JoinTimeout)(step.name, failures, results)
+
+    def push(self, step: Step, jobs: Iterable[Any]) -> Step:
+        """
+        Store a join together with its children.
+        """
+        job = self._run.delivery
+        try:
+            children = self._checked_children(list(jobs))
+        except (OptionError, TypeError) as error:
+            fail_job(self._run, error)
+        written: list[Any] = []
+
+        def push(connection: sa.Connection, tables: Tables) -> Step:
+            if not children:
+                return insert_step(connection, tables, job.id, step._replace(state=DONE))
+            batch = Batch(children, f"{BATCH_PREFIX}{step.name}"[:NAME_LENGTH])
+            written[:] = [self._pusher.write_prepared(connection, batch)]
+            assert written[0].pushed is not None
+            stored = insert_step(connection, tables, job.id, step._replace(batch=written[0].pushed.id))
+            insert_children(connection, tables, stored, [child.name for child in children])
+            return stored
+
+        stored = self._history.write(push)
+        for pushes in written:
+            self._pusher.announce(pushes)
+        return stored
+
+    def _checked_children(self, jobs: Sequence[Any]) -> tuple[BoundJob, ...]:
+        job = self._run.delivery
+        order_keys = job.lineage.order_keys if job.lineage else ()
+        if job.ordered_by:
+            order_keys = (*order_keys, job.ordered_by)
+        if len(jobs) > MAX_CHILDREN:
+            raise OptionError(f"a join can have {MAX_CHILDREN:,} children, not {len(jobs):,}: let children join others")
+        for child in jobs:
+            if not isinstance(checked_part(child, "a child"), BoundJob):
+                raise TypeError("a child must be a bound job: in place of a chain or a batch, use a job with steps")
+            if child.options.unique:
+                raise OptionError(
+                    f"unique: {child.name} is a child, and cannot have a unique key: "
+                    "if another job held the key, the child would have no result"
+                )
+            if stored_order(child.options.ordered_by) in order_keys:
+                raise OptionError(
+                    f"ordered_by: {child.name} has the key of a job that waits for it, so they would deadlock"
+                )
+        headers = (CHILD.entry(Lineage(number, order_keys)) for number in range(1, len(jobs) + 1))
+        return tuple(map(with_headers, self._pusher.prepare_all(jobs), headers))  # type: ignore[arg-type]
+
+    def _read_join(self, step: Step, connection: sa.Connection, tables: Tables) -> tuple[bool, Sequence[sa.Row[Any]]]:
+        """
+        Read whether all children have ended, and only then their rows.
+        """
+        assert step.batch is not None
+        is_over = not unfinished_batches(connection, tables, [step.batch])
+        return is_over, read_children(connection, tables, self._run.delivery.id, step.batch)
+
+    def _end_join(self, step: Step, children: Sequence[sa.Row[Any]], *, is_over: bool) -> Step:
+        def end(connection: sa.Connection, tables: Tables) -> Step:
+            if step.state == TIMED_OUT and step.batch is not None:
+                mark_stopped(connection, tables, [step.batch])
+            return end_step(connection, tables, step)
+
+        unknown = "was deleted, or ended on a worker of an earlier release" if is_over else "had not ended"
+        failures = {}
+        for index, child in enumerate(children):
+            if child.state != DONE:
+                failures[index] = child.error or f"{child.name} {unknown}"
+        state = DONE
+        if failures:
+            state = FAILED if is_over else TIMED_OUT
+        step = step._replace(state=state, error=json.dumps(failures))
+        if step.state != FAILED:
+            return self._history.write(end)
+        # If the job fails instead, it can be retried after its children.
+        self._errors.store_if_caught(step.name, partial(self._history.write, end))
+        return self._history.remember(step)
+
+    def _result(self, name: str, child: sa.Row[Any]) -> Any:
+        if child.result is None:
+            return None
+        signature = self._registry.find(child.name).signature if self._registry.knows(child.name) else None
+        return self._results.restore(name, child.result, signature)

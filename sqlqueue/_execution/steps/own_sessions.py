@@ -1,0 +1,210 @@
+"""
+Steps that write in a transaction which the handler has opened, and has to commit.
+
+Such a step is recorded only after that commit, because a wait or an error would roll its writes back. Sessions are
+noticed when they begin. Connections have no such event that is free for other jobs, so they are looked for among the
+variables of the step's callers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+from weakref import WeakKeyDictionary, WeakSet
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from ..._database import database_of
+from ..._database.connections.addresses import is_same_database
+from ..._database.connections.session_watch import session_watcher
+from ..._database.dialects.base import commits_each_statement
+from ..._jobs.steps import StepFunction, current_step
+from ..timeouts import frames_from
+
+__all__ = ["OpenWrite", "OwnSessions", "Owner"]
+
+Owner: TypeAlias = Session | sa.Connection
+
+WRITE = re.compile(
+    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
+    r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
+    re.IGNORECASE | re.DOTALL,
+)
+
+_listened_to: WeakSet[sa.Connection] = WeakSet()
+
+
+class OpenWrite:
+    """
+    Follows a transaction in which a step has written.
+    """
+
+    def __init__(self, owner: Owner) -> None:
+        self.is_committed = False
+        self._owner = owner
+        self._root = owner.get_transaction()
+        self._event = "after_commit" if isinstance(owner, Session) else "commit"
+        sa.event.listen(owner, self._event, self._note_commit)
+
+    @property
+    def is_open(self) -> bool:
+        return self._owner.get_transaction() is self._root
+
+    @property
+    def is_lost(self) -> bool:
+        return not (self.is_open or self.is_committed)
+
+    def close(self, *, is_async: bool) -> None:
+        """
+        Stop following. A scoped session that is still open is rolled back, or its thread's next job would commit it.
+        """
+        sa.event.remove(self._owner, self._event, self._note_commit)
+        if self.is_open and not is_async:
+            with suppress(Exception):  # a broken connection commits nothing either
+                self._owner.rollback()
+
+    def _note_commit(self, owner: Owner) -> None:
+        is_savepoint = isinstance(owner, Session) and owner.in_nested_transaction()
+        self.is_committed |= self.is_open and not is_savepoint
+
+
+@dataclass(slots=True)
+class _Origin:
+    """
+    Where a session or connection was first seen, and which connections it has used.
+    """
+
+    task: int | None
+    step: StepFunction | None
+    connections: WeakSet[sa.Connection] = field(default_factory=WeakSet)
+
+
+class OwnSessions:
+    """
+    The sessions and connections of the application that one run uses.
+    """
+
+    def __init__(self, test_connection: sa.Connection | None) -> None:
+        self._test_connection = test_connection
+        self._origins: WeakKeyDictionary[Owner, _Origin] = WeakKeyDictionary()
+        self._written: dict[StepFunction, dict[Owner, object]] = {}
+        """For each step that is running, the transactions that it has written in."""
+        self._unflushed: dict[StepFunction, set[int]] = {}
+        """For each such step, the ids of the objects that had unsent changes before it."""
+
+    def add(self, owner: Owner, connection: sa.Connection | None = None) -> None:
+        step = current_step.get()
+        if step is not None and step not in self._written:  # the queue commits the session of such a step
+            return
+        origin = self._origins.setdefault(owner, _Origin(_current_task(), step))
+        if connection is not None:
+            origin.connections.add(connection)
+            if self._written:
+                _listen_to(connection)
+
+    def find_connections(self, function: StepFunction | None) -> None:
+        """
+        Add the connections among a step's arguments and the variables of its callers.
+        """
+        values = [] if function is None else [*function.args, *function.kwargs.values()]
+        for frame in frames_from(inspect.currentframe()):
+            module = frame.f_globals.get("__name__", "")
+            if module in ("sqlqueue._execution.runner", "asyncio.events"):
+                break
+            if not module.startswith("sqlqueue."):
+                values += frame.f_locals.values()
+        for value in values:
+            connection = value.sync_connection if _is_async_connection(value) else value
+            is_new = issubclass(type(connection), sa.Connection) and self._owner_of(connection) is None
+            if is_new and connection is not self._test_connection:
+                self.add(connection, connection)
+
+    def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
+        """
+        Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
+        """
+        for origin in list(self._origins.values()):
+            if origin.task != _current_task():
+                continue
+            for connection in origin.connections:
+                if connection is self._test_connection or not connection.in_transaction():
+                    continue
+                with suppress(sa.exc.SQLAlchemyError):  # the record then waits for the lock, and reports it
+                    is_ours = is_same_database(source, connection.engine)
+                    if is_ours and database_of(connection.dialect).holds_write_lock(connection):
+                        return True
+        return False
+
+    def watch(self, step: StepFunction) -> None:
+        """
+        Note from now on where a step writes.
+        """
+        self._written[step] = {}
+        self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
+        for origin in list(self._origins.values()):
+            for connection in origin.connections:
+                _listen_to(connection)
+
+    def stop_watching(self, step: StepFunction) -> list[Owner]:
+        """
+        Returns the sessions and connections in which the step has left a write uncommitted.
+        """
+        written = self._written.pop(step)
+        before = self._unflushed.pop(step)
+        owners = {owner for owner, root in written.items() if root is not None and owner.get_transaction() is root}
+        return [*owners.union(session for session, item in self._changed_objects(step) if id(item) not in before)]
+
+    def note_statement(self, connection: sa.Connection, statement: str) -> None:
+        step = current_step.get()
+        if step is None or step not in self._written or not WRITE.match(statement):
+            return
+        owner = self._owner_of(connection)
+        if owner is not None and not commits_each_statement(connection):
+            self._written[step][owner] = owner.get_transaction()
+
+    def _owner_of(self, connection: sa.Connection) -> Owner | None:
+        """
+        Whose commit ends a write on this connection. The sessions of a test share one, and the newest is meant.
+        """
+        users = [owner for owner, origin in list(self._origins.items()) if connection in origin.connections]
+        active = [owner for owner in users if owner.in_transaction()]
+        if not active:
+            return None
+        return active[-1] if connection is self._test_connection else active[0]
+
+    def _changed_objects(self, step: StepFunction) -> Iterator[tuple[Session, object]]:
+        for owner, origin in list(self._origins.items()):
+            is_of_another_step = origin.step is not step and origin.step in self._written
+            if isinstance(owner, Session) and owner.in_transaction() and not is_of_another_step:
+                for item in (*owner.new, *owner.deleted, *filter(owner.is_modified, owner.dirty)):
+                    yield owner, item
+
+
+def _current_task() -> int | None:
+    try:
+        return id(asyncio.current_task())
+    except RuntimeError:  # this thread has no event loop
+        return None
+
+
+def _is_async_connection(value: object) -> bool:
+    extension = sys.modules.get("sqlalchemy.ext.asyncio")
+    return extension is not None and issubclass(type(value), getattr(extension, "AsyncConnection", ()))
+
+
+def _listen_to(connection: sa.Connection) -> None:
+    if connection not in _listened_to:
+        _listened_to.add(connection)
+        sa.event.listen(connection, "after_cursor_execute", _after_statement)
+
+
+def _after_statement(connection: sa.Connection, cursor: Any, statement: str, *rest: object) -> None:
+    if isinstance(sessions := session_watcher.get(), OwnSessions):
+        sessions.note_statement(connection, statement)

@@ -1,0 +1,68 @@
+"""
+The retries of one step, from `JobContext.retrying`.
+
+A step that has failed gets a row of the kind `backoff`, with its last error and the number of its failures. That row
+is waiting until the next try is due, done from then on, and failed after the last try.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+
+from ..._jobs.outcomes import Suspension, cause_of
+from ..._jobs.steps import Kind, RetryPolicy
+from ..._runs.handler_run import HandlerRun
+from ..._steps.records import DONE, FAILED, WAITING, Step
+from ..._telemetry.logs import log
+from .history import StepHistory
+from .stored_errors import store_error
+from .suspending import StillWaiting
+
+__all__ = ["StepRetries", "failures_in"]
+
+
+class StepRetries:
+    """
+    Counts the failures of a run's steps, and holds each step back for its backoff.
+    """
+
+    def __init__(self, run: HandlerRun, history: StepHistory) -> None:
+        self._run = run
+        self._history = history
+
+    def backoff_of(self, name: str) -> Step | None:
+        return self._history.stored.get((Kind.BACKOFF, name))
+
+    def end_backoff(self, backoff: Step) -> None:
+        """
+        Store that the next try begins.
+
+        Raises:
+            StillWaiting: it is not due yet.
+        """
+        ends = self._history.end_of(backoff)
+        if self._run.delivery.clock() < ends and not self._run.host.ignores_limits:
+            raise StillWaiting(Suspension(Kind.BACKOFF, ends))
+        self._history.record(backoff._replace(state=DONE))
+
+    def count_failure(self, step: Step, policy: RetryPolicy, error: Exception) -> Step:
+        """
+        Store that a try has failed. Returns the step's backoff.
+        """
+        earlier = self.backoff_of(step.name)
+        failures = 1 if earlier is None else failures_in(earlier) + 1
+        stored = store_error(cause_of(error), is_sensitive=self._run.is_sensitive, failures=failures)
+        backoff = Step(Kind.BACKOFF, step.name, step.started_at, FAILED, error=stored)
+        if policy.allows_retry(error, failures):
+            delay = policy.delay_after(error, failures)
+            due_at = self._history.database_time() + timedelta(seconds=delay)
+            backoff = backoff._replace(state=WAITING if delay else DONE, due_at=due_at)
+            text = "job %d (%s): attempt %d of %d of a step raised %s, again in %.1f s"
+            details = (failures, policy.max_attempts, type(cause_of(error)).__name__, delay)
+            log.warning(text, *self._run.held.label, *details, job=self._run.delivery)
+        return self._history.record(backoff)
+
+
+def failures_in(backoff: Step) -> int:
+    return int(json.loads(str(backoff.error))["failures"])

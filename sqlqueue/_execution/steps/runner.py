@@ -1,0 +1,271 @@
+"""
+Takes each step or wait of a handler from its name to its result, and checks what is left when the handler ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any
+
+from ..._database.queue_database import QueueDatabase
+from ..._jobs.outcomes import Discard, Release, Suspended
+from ..._jobs.registry import Registry
+from ..._jobs.steps import Kind, StepFunction, WaitRequest, current_step
+from ..._producer.pusher import Pusher
+from ..._runs.halting import Halted, fail_job, halt
+from ..._runs.handler_run import HandlerRun
+from ..._steps.records import Step
+from ..._steps.signals import USE_A_MAILBOX
+from ...errors import JobTimeout, StepError
+from .branches import Branches, DatabaseTurns
+from .calls import StepCalls
+from .drift import warn_of_drift, warn_of_leftovers
+from .errors import StepErrors
+from .history import StepHistory
+from .own_sessions import OwnSessions
+from .suspending import StillWaiting, suspend
+from .uncommitted import UncommittedSteps
+from .waits import Waits
+
+__all__ = ["RunSteps"]
+
+MAX_STEPS = 10_000  # each run reads them all
+
+
+class RunSteps:
+    """
+    The `StepRunner` of a run in a worker or in the testing kit.
+    """
+
+    def __init__(
+        self, run: HandlerRun, database: QueueDatabase, registry: Registry, pusher: Pusher, sessions: OwnSessions
+    ) -> None:
+        self.advice: str | None = None
+        """What to do about the handler's error, if another attempt cannot help."""
+        self._run = run
+        self._database = database
+        self._sessions = sessions
+        self._history = StepHistory(run)
+        self._errors = StepErrors(run)
+        self._uncommitted = UncommittedSteps(run, self._history, sessions)
+        self._turns = DatabaseTurns(run)
+        self._calls = StepCalls(
+            run,
+            database,
+            registry,
+            history=self._history,
+            errors=self._errors,
+            uncommitted=self._uncommitted,
+            turns=self._turns,
+        )
+        self._waits = Waits(
+            run, registry, pusher, history=self._history, errors=self._errors, uncommitted=self._uncommitted
+        )
+        self._branches: Branches | None = None
+        self._reached: dict[str, Kind] = {}
+        self._in_thread = threading.Lock()
+        """Held during a step that blocks its thread."""
+        self._cancelled_wait: str | None = None
+
+    def step(self, name: str, function: StepFunction, /) -> Any:
+        self._reach(Kind.STEP, name, function)
+        return self._perform(Kind.STEP, name, partial(self._calls.call, function))
+
+    async def step_async(self, name: str, function: StepFunction, /) -> Any:
+        return await self._perform_async(Kind.STEP, name, partial(self._calls.call_async, function), function)
+
+    def wait(self, request: WaitRequest, /) -> Any:
+        self._reach(request.kind, request.name, None)
+        return self._perform(request.kind, request.name, partial(self._waits.check, request))
+
+    async def wait_async(self, request: WaitRequest, /) -> Any:
+        async def check(step: Step) -> Any:
+            return await self._turns.in_thread(partial(self._waits.check, request, step))
+
+        return await self._perform_async(request.kind, request.name, check, None)
+
+    def current_time(self) -> datetime:
+        return self._history.database_time() + timedelta(seconds=self._run.delivery.clock_offset)
+
+    # --- one step or wait
+
+    def _reach(self, kind: Kind, name: str, function: StepFunction | None) -> None:
+        """
+        Check that the handler may call this step.
+        """
+        self._check_run()
+        if name in self._reached:
+            remedy = USE_A_MAILBOX if kind is Kind.SIGNAL else "give each step its own, as in f'page {number}'"
+            fail_job(self._run, StepError(f"this run has used the name {name!r} before: {remedy}"))
+        if (outer := current_step.get()) is not None and outer.run is self._run:
+            problem = f"the step {name!r} began while another was running around it"
+            fail_job(self._run, StepError(f"{problem}: call the outer function directly, not as a step"))
+        self._reached[name] = kind
+        if function is not None:
+            self._calls.check(name, function)
+        if self._history.position(kind, name) is None:
+            self._sessions.find_connections(function)
+
+    def _check_run(self) -> None:
+        if self._run.halted_by is not None:
+            raise Halted
+        if self._run.timed_out:
+            halt(self._run, JobTimeout("the handler began another step after its timeout"))
+        self._refuse_cancelled_wait()
+        self._errors.halt_if_unstorable()
+
+    def _perform(self, kind: Kind, name: str, work: Callable[[Step], Any]) -> Any:
+        if (self._branches is not None and self._branches.in_flight) or not self._in_thread.acquire(blocking=False):
+            self._refuse_thread(name)
+        try:
+            self._history.load()
+            if self._history.position(kind, name) is None:
+                self._check_new_work(name)
+                self._store_earlier_work()
+            return work(self._step(kind, name))
+        except StillWaiting as waiting:
+            suspend(self._run, [waiting.wait])
+        finally:
+            self._in_thread.release()
+            self._errors.note_raised(name)
+
+    async def _perform_async(
+        self, kind: Kind, name: str, work: Callable[[Step], Awaitable[Any]], function: StepFunction | None
+    ) -> Any:
+        if (outer := current_step.get()) is not None and outer.run is self._run:
+            self._reach(kind, name, function)  # raises at once, as the outer step cannot end before this one
+        branches = self._branches or Branches(self._run)
+        self._branches = branches
+        number = branches.enter()
+        try:
+            try:
+                self._reach(kind, name, function)
+                return await self._take_turns(branches, number, kind, name, work)
+            except (Exception, Halted) as error:
+                await branches.wait_to_raise(number, error)
+                if self._run.halted_by is not None:
+                    branches.unwind()
+                    raise Halted from None
+                self._errors.note_raised(name)
+                raise
+        except asyncio.CancelledError:
+            is_replayed_step = branches.is_in_branch and self._history.position(Kind.STEP, name) is not None
+            if not (is_replayed_step or branches.is_failing):
+                self._errors.note_interruption(name)
+                if kind is not Kind.STEP and branches.is_in_branch:
+                    self._cancelled_wait = name
+            raise
+
+    async def _take_turns(
+        self, branches: Branches, number: int, kind: Kind, name: str, work: Callable[[Step], Awaitable[Any]]
+    ) -> Any:
+        async def new_work(step: Step) -> Any:
+            if self._errors.has_caught or self._uncommitted:
+                await self._turns.in_thread(self._store_earlier_work)
+                self._check_run()
+            return await work(step)
+
+        if not self._history.is_loaded:
+            await branches.holding(self._load())
+        if (position := self._history.position(kind, name)) is not None:
+            await branches.wait_to_replay(position)
+            return await branches.holding(work(self._step(kind, name)))
+        while True:
+            await branches.wait_to_start(number)
+            if self._in_thread.locked():
+                self._refuse_thread(name)
+            self._check_run()
+            self._check_new_work(name)
+            try:
+                return await branches.fly(new_work(self._step(kind, name)))
+            except StillWaiting as waiting:
+                await branches.park(number, waiting.wait)
+
+    async def _load(self) -> None:
+        async with self._turns.lock:
+            if not self._history.is_loaded:
+                self._check_run()
+                await self._run.in_thread(self._history.load)
+
+    def _step(self, kind: Kind, name: str) -> Step:
+        return self._history.stored.get((kind, name)) or self._history.new_step(kind, name)
+
+    def _check_new_work(self, name: str) -> None:
+        if self._run.held.lost:
+            halt(self._run, Release())
+        if len(self._reached) > MAX_STEPS:
+            self._history.fail(name, f"exceeds the limit: a job can have {MAX_STEPS:,} steps")
+        if self._run.host.store is not None and self._sessions.locks_database(self._database.source):
+            self._history.fail(
+                name,
+                "cannot be recorded, because the handler's own uncommitted write has locked SQLite: "
+                "commit before the step, or write in a step whose function takes a Session as its first parameter",
+            )
+
+    def _store_earlier_work(self) -> None:
+        if self._uncommitted:
+            self._uncommitted.settle()
+        if self._errors.has_caught:
+            self._errors.store_caught()
+            self._uncommitted.halt_if_stopping()
+
+    def _refuse_thread(self, name: str) -> None:
+        problem = f"the step {name!r} began while another was running in another thread"
+        remedy = "use asyncio.gather() with step_async() in an async handler, join(), or threads inside one step"
+        fail_job(self._run, StepError(f"{problem}: {remedy}"))
+
+    def _refuse_cancelled_wait(self) -> None:
+        if self._cancelled_wait is not None:
+            problem = f"the wait {self._cancelled_wait!r} was cancelled, which a later run could not repeat"
+            remedy = "pass timeout= to the wait, and receive() from one mailbox to get the first of several answers"
+            fail_job(self._run, StepError(f"{problem}: {remedy}"))
+
+    # --- the end of the handler
+
+    async def end_branches(self, error: BaseException | None) -> None:
+        """
+        Wait for the steps that an async handler has left in flight.
+        """
+        if self._branches is not None:
+            await self._branches.close(error)
+        if error is None:
+            self._refuse_cancelled_wait()
+        if not self._history.is_loaded and self._is_over(error):
+            await self._turns.in_thread(self._history.load)
+
+    def _is_over(self, error: BaseException | None) -> bool:
+        return self._run.halted_by is None and (error is None or issubclass(type(error), Discard))
+
+    def handler_ended(self, error: BaseException | None) -> None:
+        """
+        Compare the run with the job's record, and judge the error that has escaped the handler, if any.
+        """
+        run = self._run
+        if not (run.is_async or run.timed_out) and self._in_thread.acquire(timeout=run.delivery.lease_seconds):
+            self._in_thread.release()  # a step in another thread has been recorded
+        if error is not None and run.halted_by is None:
+            self.advice = self._errors.advice_for(error)
+        self._errors.clear()
+        is_over = self._is_over(error)
+        if is_over or type(run.halted_by) is Suspended:
+            self._history.load()
+            reached = {(kind, name) for name, kind in self._reached.items()}
+            warn_of_leftovers(run, self._history.stored.values(), reached, is_over=is_over)
+        if is_over and self._history.returned:
+            warn_of_drift(run, "ends without taking all values that the retry from a step has returned to it")
+
+    @property
+    def has_uncommitted_steps(self) -> bool:
+        return bool(self._uncommitted)
+
+    def close(self) -> None:
+        """
+        Call it after the last middleware. It blocks if the run `has_uncommitted_steps`.
+        """
+        with suppress(Halted):  # the run knows the cause
+            self._uncommitted.close()

@@ -1,0 +1,41 @@
+"""
+From the waits that have not ended to the suspension of their job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NoReturn
+
+from ..._jobs.outcomes import Suspended, Suspension
+from ..._jobs.steps import Kind
+from ..._runs.halting import halt
+from ..._runs.handler_run import HandlerRun
+
+__all__ = ["StillWaiting", "suspend"]
+
+
+class StillWaiting(BaseException):
+    """
+    A wait or a backoff has not ended. It can be asked again. The handler never sees this.
+    """
+
+    def __init__(self, wait: Suspension) -> None:
+        self.wait = wait
+
+
+def suspend(run: HandlerRun, waits: Sequence[Suspension]) -> NoReturn:
+    """
+    Halt the handler until the first of these waits ends.
+    """
+    first = min(waits, key=lambda wait: wait.ends)
+    keys = tuple(key for wait in waits for key in wait.keys)
+    batches = tuple(batch for wait in waits for batch in wait.batches)
+    # The mark in the job's row says who may wake it.
+    mark = first.kind
+    if keys:
+        mark = Kind.SIGNAL
+    elif batches:
+        mark = Kind.JOIN
+    run.held.note(wait_reason=mark)
+    halt(run, Suspended(first._replace(keys=keys, batches=batches), first.ends - run.delivery.clock()))

@@ -1,0 +1,105 @@
+"""
+Holds back the record of a step until the handler has committed what the step wrote. See `own_sessions.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ..._jobs.steps import StepFunction
+from ..._runs.handler_run import HandlerRun
+from ..._steps.records import Step
+from ..run_writes import halt_if_stopping
+from .history import StepHistory
+from .own_sessions import OpenWrite, Owner, OwnSessions
+
+__all__ = ["UncommittedSteps"]
+
+ROLLED_BACK = (
+    "has written in a session of the application that was not committed, so it does not count as done: "
+    "let its function take a Session as its first parameter, or commit before the next wait"
+)
+
+
+class UncommittedSteps:
+    """
+    The steps of one run whose writes are not known to be committed.
+    """
+
+    def __init__(self, run: HandlerRun, history: StepHistory, sessions: OwnSessions) -> None:
+        self._run = run
+        self._history = history
+        self._sessions = sessions
+        self._steps: dict[Step, list[OpenWrite]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._steps)
+
+    def watching(self, function: StepFunction) -> _Watch:
+        return _Watch(self._sessions, function)
+
+    def record(self, step: Step, owners: Sequence[Owner]) -> Step:
+        """
+        Record a finished step now, or once these sessions have committed.
+        """
+        if self._steps:
+            self._record_committed()  # this step may have committed them
+        if not owners:
+            return self._history.record(step)
+        self._steps[step] = [OpenWrite(owner) for owner in owners]
+        return step
+
+    def settle(self) -> None:
+        """
+        Record the steps whose writes are committed by now. Fail the job if any were rolled back.
+        """
+        self._record_committed()
+        for step, writes in self._steps.items():
+            if any(write.is_lost for write in writes):
+                self._history.fail(step.name, ROLLED_BACK)
+
+    def halt_if_stopping(self) -> None:
+        if not self._steps:  # halting would roll them back
+            halt_if_stopping(self._run)
+
+    def close(self) -> None:
+        """
+        After the last middleware: record what that has committed, and fail the job for the rest.
+        """
+        try:
+            self._record_committed()
+            for step in self._steps:
+                self._history.fail(step.name, ROLLED_BACK)
+        finally:
+            for step in list(self._steps):
+                self._forget(step)
+
+    def _record_committed(self) -> None:
+        for step, writes in list(self._steps.items()):
+            if all(write.is_committed for write in writes):
+                self._forget(step)
+                self._history.record(step)
+
+    def _forget(self, step: Step) -> None:
+        for write in self._steps.pop(step):
+            write.close(is_async=self._run.is_async)
+
+
+class _Watch:
+    """
+    The block of a step's function. Afterwards its list has the sessions with uncommitted writes of the step.
+
+    A `@contextmanager` would assign to the step's error, which may be frozen.
+    """
+
+    def __init__(self, sessions: OwnSessions, function: StepFunction) -> None:
+        self._sessions = sessions
+        self._function = function
+        self._owners: list[Owner] = []
+
+    def __enter__(self) -> list[Owner]:
+        self._sessions.watch(self._function)
+        return self._owners
+
+    def __exit__(self, *error: object) -> None:
+        self._owners += self._sessions.stop_watching(self._function)

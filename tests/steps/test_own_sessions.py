@@ -1,0 +1,131 @@
+"""
+A step that writes in a session of its handler counts as done only once that has committed.
+"""
+
+from __future__ import annotations
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import DeclarativeBase, Session, scoped_session, sessionmaker
+
+from sqlqueue import Queue
+from tests.support.internals import shorten_lock_waits
+from tests.support.steps import ENTRIES, failing, start, start_async, statuses, write
+
+
+class Base(DeclarativeBase): ...
+
+
+class Entry(Base):
+    __table__ = ENTRIES
+    __mapper_args__ = {"primary_key": [ENTRIES.c.entry]}  # noqa: RUF012
+
+
+WRITES = {
+    "core": lambda db: db.execute(ENTRIES.insert().values(entry="a")).rowcount,
+    "text": lambda db: db.execute(sa.text("/* a */ insert into step_entries values ('a')")).rowcount,
+    "unflushed": lambda db: db.add(Entry(entry="a")),
+}
+
+
+@pytest.mark.parametrize(("kind", "how"), [*(("session", how) for how in (*WRITES, "push")), ("connection", "core")])
+def test_a_wait_that_rolls_a_step_back_fails_the_job(shop, engine, written, kind, how):
+    mail = shop.job(name="mail")(lambda: None)
+
+    def flow(context):
+        with sessionmaker(engine).begin() if kind == "session" else engine.begin() as db:
+            context.step("write", WRITES.get(how, lambda db: mail.push(db).id), db)
+            context.sleep("nap", 60)
+
+    id = start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["failed"], [])
+    assert "a Session as its first parameter" in shop.failed.get(id).error_message
+    assert "write" not in [step.name for step in shop.lookup(id).steps]
+
+
+def test_so_it_does_in_an_async_handler(shop, written):
+    async def flow(context):
+        async with shop.begin_async() as db:
+            await context.step_async("write", lambda: db.run_sync(write, "a"))
+            await context.sleep_async("nap", 60)
+
+    id = start_async(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["failed"], [])
+    assert "write" not in [step.name for step in shop.lookup(id).steps]
+
+
+@pytest.mark.parametrize("how", WRITES)
+def test_a_step_is_recorded_once_the_handler_has_committed_it(shop, engine, clock, written, how):
+    def flow(context):
+        with Session(engine) as db, db.begin():
+            context.step("write", WRITES[how], db)
+        context.sleep("nap", 60)
+
+    start(shop, flow)
+    shop.drain(stopping=True)
+    clock.advance(61)
+    assert (statuses(shop.drain()), written()) == (["done"], ["a"])
+
+
+def test_steps_that_commit_or_only_read_may_be_followed_by_a_wait_inside_the_block(shop, engine, clock, written):
+    def flow(context):
+        with Session(engine) as db, engine.connect().execution_options(isolation_level="AUTOCOMMIT") as direct:
+            context.step("commit", lambda: (write(db, "a"), db.commit()))
+            context.step("autocommit", lambda: write(direct, "b"))
+            context.step("read", lambda: len(db.scalars(sa.select(Entry).with_for_update()).all()))
+            context.sleep("nap", 60)
+
+    start(shop, flow)
+    assert statuses(shop.drain()) == ["released"]
+    clock.advance(61)
+    assert (statuses(shop.drain()), written()) == (["done"], ["a", "b"])
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize(("commits", "status"), [(True, "done"), (False, "failed")])
+def test_a_scoped_session_may_be_committed_by_middleware(shop, engine, written, commits, status):
+    db = scoped_session(sessionmaker(engine))
+
+    def committing(context, call_next):
+        call_next()
+        db.commit()
+
+    start(shop, lambda context: context.step("write", WRITES["unflushed"], db), middleware=[committing] * commits)
+    assert statuses(shop.drain()) == [status]
+    db.commit()
+    assert written() == ["a"] * commits
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_a_step_beside_the_handlers_own_write_fails_before_its_effect(shop, engine, written, kind):
+    charge = failing(0)
+
+    def flow(context):
+        with sessionmaker(engine).begin() if kind == "session" else engine.begin() as db:
+            write(db, "a")
+            context.step("charge", charge)
+
+    id = start(shop, flow)
+    assert (statuses(shop.drain()), charge.calls) == (["failed"], 0)
+    assert "own uncommitted write has locked SQLite" in shop.failed.get(id).error_message
+
+
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+def test_a_write_that_sqlalchemy_does_not_see_fails_the_job_after_one_effect(queue, database, engine, written, monkeypatch):
+    shorten_lock_waits(monkeypatch)
+    charge = failing(0)
+
+    def flow(context):
+        raw = engine.raw_connection()
+        try:
+            raw.cursor().execute("INSERT INTO step_entries VALUES ('a')")
+            context.step("charge", charge)
+        finally:
+            raw.close()
+
+    with Queue(database.url) as shop:
+        id = start(shop, flow)
+        assert (statuses(shop.drain(lease=3)), charge.calls) == (["failed"], 1)
+        assert "uncommitted write" in shop.failed.get(id).error_message

@@ -1,0 +1,201 @@
+"""
+A run that cannot follow its job's record says so.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import date
+from typing import Annotated
+from unittest.mock import Mock
+
+import pytest
+from pydantic import BaseModel
+
+from sqlqueue import ArgumentError, Fail, Release, Retry, Sensitive
+from tests.support.encryption import dump
+from tests.support.internals import own_database
+from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, lose
+from tests.support.steps import failing, send, start, start_async, statuses
+
+pytestmark = pytest.mark.any_database
+
+
+class Receipt(BaseModel):
+    day: date
+
+
+@dataclass
+class Login:
+    password: Annotated[str, Sensitive]
+
+
+RECEIPT = Receipt(day=date(2027, 1, 2))
+
+
+@pytest.mark.parametrize("wrapper", [None, RuntimeError, Retry, Release])
+def test_a_replayed_error_that_escapes_fails_the_job_and_names_the_remedies(shop, wrapper):
+    upload = failing(1)
+
+    def flow(context):
+        try:
+            context.step("the upload", upload)
+        except ConnectionError as error:
+            if wrapper is None:
+                raise
+            raise wrapper() from error
+        finally:
+            context.step("clean up", str)
+
+    id = start(shop, flow)
+    assert (statuses(shop.drain(limit=5))[1:], upload.calls) == (["failed"], 1)
+    for text in ("context.retrying()", f"--id {id} --from-step 'the upload'"):
+        assert text in shop.failed.get(id).error_message
+
+
+def test_a_compensation_that_fails_is_retried(shop):
+    undo = failing(2)
+
+    def flow(context):
+        try:
+            context.step("bill", failing(1))
+        except ConnectionError:
+            context.step("undo", undo)
+
+    start(shop, flow)
+    assert statuses(shop.drain()) == ["retrying", "retrying", "done"]
+
+
+def test_a_replayed_timeout_that_escapes_fails_the_job(shop):
+    id = start(shop, lambda context: context.wait_for("paid", timeout=0))
+    assert statuses(shop.drain()) == ["retrying", "failed"]
+    assert "context.receive()" in shop.failed.get(id).error_message
+
+
+def test_an_attribute_that_a_stored_error_lacks_is_explained(shop):
+    error = OSError()
+    error.response = Mock(status=402)
+
+    def flow(context):
+        try:
+            context.step("bill", Mock(side_effect=error))
+        except OSError as caught:
+            context.step("note", str, caught.response.status)
+
+    id = start(shop, flow)
+    assert statuses(shop.drain(stopping=True)) == ["released", "failed"]
+    assert "raise an error of your own" in shop.failed.get(id).error_message
+
+
+@pytest.mark.parametrize("wrapper", [RuntimeError, Fail])
+def test_a_wait_stays_a_wait_in_middleware_that_wraps_every_error(shop, wrapper):
+    def wrapping(context, call_next):
+        try:
+            return call_next()
+        except Exception:
+            raise wrapper("the job has failed") from None
+
+    start(shop, lambda context: context.wait_for("paid"), middleware=[wrapping], max_attempts=1)
+    assert statuses(shop.drain()) == ["released"]
+    send(shop, "paid")
+    assert statuses(shop.drain()) == ["done"]
+
+
+@pytest.mark.every_database
+@pytest.mark.parametrize("fault", ["outage", "no answer"])
+def test_the_record_of_a_step_outlasts_an_outage(shop, fault):
+    engine, charges = own_database(shop).engine, []
+
+    def flow(context):
+        with ExitStack() as outage:
+
+            def charge() -> None:
+                charges.append(1)
+                if fault == "outage":
+                    outage.enter_context(at_statement(engine, Trap(lose, times=7)))
+                else:
+                    outage.enter_context(at_commit(engine, Trap(apply_and_lose)))
+
+            context.step("charge", charge)
+
+    id = start(shop, flow, max_attempts=1, keep=60)
+    assert (statuses(shop.drain()), charges, len(shop.lookup(id).steps)) == (["done"], [1], 1)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_async):
+    handled = []
+
+    def plain(context):
+        if not handled:
+            context.step("handle", handled.append, True)
+            context.wait_for("paid")
+
+    async def awaiting(context):
+        if not handled:
+            await context.step_async("handle", handled.append, True)
+            await context.wait_for_async("paid")
+
+    start_async(shop, awaiting) if is_async else start(shop, plain)
+    shop.drain()
+    assert "differs between runs" not in caplog.text
+    send(shop, "paid")
+    assert statuses(shop.drain()) == ["done"]
+    assert "ends, and has left open the signal 'paid'" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("call", "warning"),
+    [
+        (lambda context, run, child: context.step(f"mail {run}", str), "is suspended without reaching the step 'mail 0'"),
+        (lambda context, run, child: context.step("mail", str, [{"user": run}]), "passes other arguments to the step 'mail'"),
+        (lambda context, run, child: context.sleep(f"nap {run}", 60), "is suspended, and has left open the sleep 'nap 0'"),
+        (lambda context, run, child: context.receive("answer", f"chat {run}"), "passes another key to the receive 'answer'"),
+        (lambda context, run, child: context.join("mails", [child.bind()] * run), "passes 1 jobs to the join 'mails'"),
+        (lambda context, run, child: context.step("mail", lambda *_: None, 7, object(), {"a", "b"}), None),
+    ],
+)
+def test_other_differences_from_the_record_are_warned_of(shop, caplog, call, warning):
+    runs, child = iter(range(2)), shop.job(name="child")(lambda: None)
+    id = start(shop, lambda context: (call(context, next(runs), child), context.sleep("last", 60)))
+    shop.drain()
+    shop.run_now(id)
+    assert statuses(shop.drain()) == ["released"]
+    assert warning in caplog.text if warning else "differs between runs" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("value", "annotation", "result"),
+    [
+        (RECEIPT, Receipt, RECEIPT),
+        ({"a": [RECEIPT]}, dict[str, list[Receipt]], {"a": [RECEIPT]}),
+        (object(), None, None),
+        (Login("hunter2"), None, None),
+    ],
+)
+def test_a_result_without_its_annotation_is_kept_and_adding_that_resumes_the_job(shop, observer, value, annotation, result):
+    def annotated():
+        raise AssertionError("it has run before")
+
+    annotated.__annotations__ = {"return": annotation}
+    charge, results = Mock(return_value=value), []
+    versions = iter([charge, charge, annotated])
+    id = start(shop, lambda context: results.append(context.step("charge", next(versions))))
+    for _ in range(2):
+        assert statuses(shop.drain()) == ["failed"]
+        assert "The step has run" in shop.failed.get(id).error_message
+        shop.failed.retry(id=id)
+    with observer.connect() as connection:
+        assert "hunter2" not in dump(connection, shop)
+    assert (statuses(shop.drain()), charge.call_count, results) == (["done"], 1, [result])
+
+
+def test_a_signal_takes_a_model_as_json(shop):
+    for value, text in ((object(), "pass text, numbers, lists, dicts, dataclasses"), (Login("hunter2"), "Sensitive field")):
+        with pytest.raises(ArgumentError, match=text):
+            send(shop, "paid", value)
+    send(shop, "paid", RECEIPT)
+    id = start(shop, lambda context: context.wait_for("paid"), keep=60)
+    shop.drain()
+    assert shop.result(id) == {"day": "2027-01-02"}

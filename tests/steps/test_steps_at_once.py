@@ -1,0 +1,281 @@
+"""
+Steps under gather and TaskGroup: each effect happens once, whatever its neighbours do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from sqlqueue import Fixed, NotTransactional
+from tests.support.steps import failing, post, send, start, start_async, statuses, write
+from tests.support.workers import work_off_in_threads
+
+pytestmark = pytest.mark.any_database
+
+
+async def in_group(*calls):
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(call) for call in calls]
+    return [task.result() for task in tasks]
+
+
+async def collecting(*calls):
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    for result in results:
+        assert isinstance(result, Exception) or not isinstance(result, BaseException)
+        if isinstance(result, Exception):
+            raise result
+    return results
+
+
+each_way = pytest.mark.parametrize("together", [asyncio.gather, in_group, collecting])
+
+
+@pytest.fixture
+def effects():
+    return []
+
+
+@pytest.fixture
+def slow(effects):
+    """Has its effect first, so that a cancellation would repeat it."""
+
+    async def slow(name: str, seconds: float = 0.1) -> str:
+        effects.append(name)
+        await asyncio.sleep(seconds)
+        return name
+
+    return slow
+
+
+@each_way
+@pytest.mark.every_database
+def test_steps_run_at_the_same_time_and_once(shop, effects, together):
+    async def flow(context):
+        barrier = asyncio.Barrier(3)
+
+        async def fetch(number: int) -> int:
+            effects.append(number)
+            await barrier.wait()
+            return number
+
+        return await together(*(context.step_async(f"fetch {n}", fetch, n) for n in range(3)))
+
+    id = start_async(shop, flow, keep=60, timeout=20)
+    assert statuses(shop.drain(stopping=True)) == ["released", "done"]
+    assert shop.result(id) == effects == [0, 1, 2]
+
+
+@each_way
+@pytest.mark.parametrize("failure", ["step", "plain code"])
+def test_a_run_that_fails_records_the_steps_in_flight(shop, effects, slow, together, failure):
+    flaky = failing(1)
+
+    async def fail():
+        while not effects:
+            await asyncio.sleep(0.001)
+        flaky()
+
+    start_async(
+        shop, lambda context: together(context.step_async("a", slow, "a"), context.step_async("b", fail) if failure == "step" else fail())
+    )
+    assert (statuses(shop.drain()), effects) == (["retrying", "done"], ["a"])
+
+
+@each_way
+def test_a_run_is_suspended_when_all_branches_wait_and_wakes_for_each(shop, clock, effects, slow, together):
+    child = shop.job(name="child", queue="children")(lambda: 7)
+
+    async def flow(context):
+        async def after(name, wait):
+            await wait()
+            await context.step_async(f"after {name}", slow, name, 0)
+
+        await together(
+            after("sleep", lambda: context.sleep_async("nap", 60)),
+            after("signal", lambda: context.wait_for_async("paid")),
+            after("post", lambda: context.receive_async("message", "chat")),
+            after("join", lambda: context.join_async("children", [child.bind()])),
+            after("step", lambda: context.step_async("slow", asyncio.sleep, 0.3)),
+        )
+
+    start_async(shop, flow, max_attempts=1)
+    for event in (
+        lambda: shop.drain(queues="children"),
+        lambda: post(shop, "chat", 1),
+        lambda: clock.advance(61),
+        lambda: send(shop, "paid"),
+    ):
+        assert statuses(shop.drain(queues="default")) == ["released"]
+        event()
+    assert (statuses(shop.drain()), effects) == (["done"], ["step", "join", "post", "sleep", "signal"])
+
+
+@each_way
+def test_a_compensation_comes_after_the_steps_in_flight_and_is_replayed(shop, clock, effects, together):
+    async def hotel() -> None:
+        await asyncio.sleep(0.1)
+        effects.append("hotel")
+
+    flight = failing(1)
+
+    async def flow(context):
+        try:
+            await together(context.step_async("flight", flight), context.step_async("hotel", hotel))
+        except* ConnectionError:
+            await context.step_async("undo", effects.append, "undo")
+        await context.sleep_async("nap", 60)
+
+    start_async(shop, flow)
+    shop.drain()
+    clock.advance(61)
+    assert (statuses(shop.drain()), flight.calls, effects) == (["done"], 1, ["hotel", "undo"])
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+def test_the_next_step_of_another_branch_does_not_store_an_error_that_nobody_catches(shop, together):
+    pages = [failing(1), *(failing(0) for _ in range(4))]
+
+    async def flow(context):
+        slots = asyncio.Semaphore(2)
+
+        async def fetch(number):
+            async with slots:
+                await context.step_async(f"page {number}", pages[number])
+
+        try:
+            await together(*map(fetch, range(5)))
+        finally:
+            await asyncio.sleep(0.01)  # closes a client
+
+    start_async(shop, flow)
+    assert statuses(shop.drain()) == ["retrying", "done"]
+    assert [page.calls for page in pages] == [2, 1, 1, 1, 1]
+
+
+def test_a_replay_returns_steps_in_the_order_of_their_ends(shop, clock):
+    orders = []
+
+    async def flow(context):
+        turns = {name: asyncio.Event() for name in "abc"}
+
+        async def fetch(name: str) -> str:
+            await turns[name].wait()
+            return name
+
+        tasks = [asyncio.create_task(context.step_async(name, fetch, name)) for name in "abc"]
+        orders.append("")
+        for name, next_result in zip("cab", asyncio.as_completed(tasks), strict=True):
+            turns[name].set()
+            orders[-1] += await next_result
+        await context.sleep_async("nap", 60)
+
+    start_async(shop, flow)
+    shop.drain()
+    clock.advance(61)
+    assert (statuses(shop.drain()), orders) == (["done"], ["cab", "cab"])
+
+
+def test_a_short_backoff_ends_beside_a_step_that_is_still_in_flight(shop):
+    async def flow(context):
+        uploaded = asyncio.Event()
+
+        async def upload():
+            await context.retrying(backoff=Fixed(0.05)).step_async("upload", failing(1))
+            uploaded.set()
+
+        await asyncio.gather(upload(), context.step_async("long", uploaded.wait))
+
+    start_async(shop, flow, timeout=20)
+    assert work_off_in_threads(shop).counts["done"] == 1
+
+
+@pytest.mark.every_database
+def test_transactional_steps_take_turns_and_keep_their_sessions_to_themselves(shop, written):
+    mail = shop.job(name="mail")(lambda: None)
+    inside = []
+
+    async def flow(context):
+        began, tried = asyncio.Event(), asyncio.Event()
+
+        async def bill(session: AsyncSession, entry: str) -> None:
+            inside.append(entry)
+            began.set()
+            await tried.wait()
+            await session.run_sync(write, entry)
+            assert inside == [entry]
+            inside.clear()
+
+        async def beside() -> None:
+            await began.wait()
+            try:
+                with pytest.raises(NotTransactional):
+                    await mail.enqueue_async()
+            finally:
+                tried.set()
+
+        await asyncio.gather(context.step_async("beside", beside), *(context.step_async(n, bill, n) for n in "abcdef"))
+
+    start_async(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["done"], [*"abcdef"])
+
+
+@each_way
+def test_the_timeout_of_the_job_ends_the_steps_in_flight(shop, slow, together):
+    id = start_async(shop, lambda context: together(*(context.step_async(n, slow, n, 600) for n in "ab")), timeout=0.2, max_attempts=1)
+    shop.drain()
+    assert (shop.lookup(id).reason, shop.lookup(id).steps) == ("timed_out", ())
+
+
+@pytest.mark.parametrize(("seconds", "failures", "ends"), [(0.1, 1, ["retrying", "done"]), (600, 0, ["retrying", "failed"])])
+def test_a_job_is_not_done_before_a_step_that_nobody_awaits(shop, seconds, failures, ends):
+    flaky, tasks = failing(failures), []
+
+    async def late() -> None:
+        await asyncio.sleep(seconds)
+        flaky()
+
+    async def flow(context):
+        tasks.append(asyncio.create_task(context.step_async("late", late)))
+        await asyncio.sleep(0)
+
+    start_async(shop, flow, timeout=20 if failures else 0.2, max_attempts=2)
+    assert statuses(shop.drain()) == ends
+
+
+def test_a_race_of_two_waits_is_refused(shop, effects):
+    async def flow(context):
+        waits = [asyncio.create_task(context.wait_for_async(key)) for key in ("yes", "no")]
+        _, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        pending.pop().cancel()
+        await context.step_async("answer", effects.append, "answer")
+
+    id = start_async(shop, flow)
+    assert statuses(shop.drain()) == ["released"]
+    send(shop, "yes")
+    assert (statuses(shop.drain()), effects) == (["failed"], [])
+    assert "receive() from one mailbox" in shop.failed.get(id).error_message
+
+
+def test_steps_in_threads_are_refused_and_the_first_is_recorded(shop):
+    began, refused = threading.Event(), threading.Event()
+
+    def first() -> None:
+        began.set()
+        refused.wait(20)
+
+    def flow(context):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(context.step, "first", first)
+            began.wait(20)
+            pool.submit(context.step, "second", str).add_done_callback(lambda _: refused.set())
+
+    id = start(shop, flow)
+    assert statuses(shop.drain()) == ["failed"]
+    assert "asyncio.gather()" in shop.failed.get(id).error_message
+    assert [step.name for step in shop.lookup(id).steps] == ["first"]
