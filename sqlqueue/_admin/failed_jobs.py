@@ -11,12 +11,15 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypedDict, Unpack
 
+import sqlalchemy as sa
+
 from .._database import in_groups
 from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed
+from .._lifecycle.rewinding import rewind_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
 from .failed_queries import (
@@ -31,6 +34,7 @@ from .failed_queries import (
     select_failed,
 )
 from .search import MAX_ID, JobFilter
+from .stored_errors import describe_replay, find_stored_errors
 
 __all__ = ["FailedFilters", "FailedJobs"]
 
@@ -110,25 +114,35 @@ class FailedJobs:
         all: bool = False,
         rate: float | None = None,
         skip_cancelled: bool = False,
+        from_step: str | None = None,
         **filters: Unpack[FailedFilters],
     ) -> int:
         """
         Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
 
         A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from
-        the push. It holds its unique key again only if no other job has taken it meanwhile.
+        the push. It holds its unique key again only if no other job has taken it meanwhile. Its stored steps
+        stay, and unfinished ones get the attempts of `context.retrying` back.
 
         Args:
             rate: at most this many a second, for a service that has just recovered.
             skip_cancelled: do not retry cancelled jobs, even if `id` names them.
+            from_step: forget this step of one job, all that began later, and its checkpoint. Their effects may repeat,
+                and no compensation is undone. A signal's timeout stays, and values that were taken return to the job.
 
         Raises:
-            OptionError: not exactly one of `id`, filters and `all`.
+            OptionError: not exactly one of `id`, filters and `all`; or `from_step` is not a stored step of one job.
+            StepError: `from_step` would forget a join whose children are unfinished.
         """
         if rate is not None and not (isinstance(rate, int | float) and rate > 0):
             raise OptionError("rate must be a number above 0")
         if rate is not None and rate < MIN_RATE:
             raise OptionError("rate must allow at least one job a year")
+        if from_step is not None:
+            given = [*id] if isinstance(id, Iterable) and not isinstance(id, str | bytes) else [id]
+            if id is None or len(given) != 1 or all or self._matching(filters):
+                raise OptionError("from_step is about one job: give exactly one id, and neither filters nor all=True")
+            return self._rewind(_valid_ids(given), from_step, skip_cancelled=skip_cancelled)
         retried = 0
         groups = self._selected(id, all, filters)
         if skip_cancelled:
@@ -137,7 +151,7 @@ class FailedJobs:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
-                if count := self._database.write(partial(retry_failed, tables=self._tables, ids=ids)):
+                if count := self._retry(ids):
                     some = "" if count == len(ids) else f"{count} of "
                     log.info("manual retry of failed jobs: %s%s", some, ", ".join(map(str, ids)))
                     retried += count
@@ -156,6 +170,28 @@ class FailedJobs:
             )
         groups = self._selected(id, all, filters)
         return sum(self._database.write(partial(forget_failed, tables=self._tables, ids=ids)) for ids in groups)
+
+    def _retry(self, ids: Sequence[int]) -> int:
+        def write(connection: sa.Connection) -> tuple[dict[int, str], int]:
+            replayed = find_stored_errors(connection, self._tables, [self._tables.failed.c.id.in_(ids)])
+            return replayed, retry_failed(connection, self._tables, ids)
+
+        replayed, count = self._database.write(write)
+        if replayed and count:
+            log.warning("%s", describe_replay(replayed, self._database.shard))
+        return count
+
+    def _rewind(self, ids: Sequence[int], name: str, *, skip_cancelled: bool) -> int:
+        if not ids or (skip_cancelled and not self._without_cancelled(ids)):
+            return 0
+        (id,) = ids
+        rewind = self._database.write(partial(rewind_failed, tables=self._tables, id=id, name=name))
+        if rewind is None:
+            return 0
+        log.info("manual retry of failed job %d from its step %r", id, name)
+        if rewind.has_checkpoint:
+            log.warning("job %d starts without its checkpoint, so its work outside steps repeats", id)
+        return 1
 
     def _matching(self, filters: FailedFilters) -> Conditions:
         known = FailedFilters.__annotations__

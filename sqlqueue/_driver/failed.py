@@ -14,13 +14,22 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json, to_json
 from .._database import Database, database_of, now, rows_as_json
 from .._database.schema import Tables, built_once
 from .._database.versions import missing_job_columns
 from .._jobs.endings import Ending
 from .._jobs.failure import CLASS_LENGTH
+from .._jobs.own_headers import CHECKPOINT
 
-__all__ = ["HELD_KEY_UNTIL_STARTED", "copy_from_failed", "copy_to_failed", "delete_failed", "failed_tokens"]
+__all__ = [
+    "HELD_KEY_UNTIL_STARTED",
+    "copy_from_failed",
+    "copy_to_failed",
+    "delete_failed",
+    "erase_checkpoint",
+    "failed_tokens",
+]
 
 HELD_KEY_UNTIL_STARTED = ":until-started"
 """Appended to the token of a failed job, so that a retry restores `unique_until`. No column stores that option."""
@@ -101,6 +110,17 @@ def delete_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int])
     Delete up to 500 failed jobs that this transaction has locked.
     """
     connection.execute(database_of(connection.dialect).delete_by_key(tables.failed), {"ids": ids})
+
+
+def erase_checkpoint(connection: sa.Connection, tables: Tables, id: int) -> None:
+    """
+    Remove the cursor and its header from a failed job that this transaction has locked.
+    """
+    failed = tables.failed.c
+    stored = connection.execute(sa.select(failed.headers).where(failed.id == id)).scalar_one()
+    headers = {name: value for name, value in from_json(stored).items() if name != CHECKPOINT.name}
+    update = sa.update(tables.failed).where(failed.id == id)
+    connection.execute(update.values(checkpoint=None, headers=to_json(headers)))
 
 
 @built_once

@@ -17,6 +17,7 @@ from .._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_fa
 from .._jobs.findings import NO_FINDINGS
 from .._jobs.own_headers import FINDINGS
 from .._steps.children import open_joins
+from .._steps.forgetting import forget_backoffs
 from .._steps.records import delete_steps
 from .._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
 from .._waiting.admission import Admission
@@ -56,6 +57,7 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
         if old in keys:
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
     with_steps = [row.id for row in rows if row.has_steps]
+    forget_backoffs(connection, tables, with_steps)
     # Resume the children that a cancellation has not skipped yet.
     lift_stop(connection, tables, open_joins(connection, tables, with_steps))
     for old in renumbered.keys() & with_steps:
