@@ -10,14 +10,17 @@ from collections import Counter
 from contextlib import suppress
 
 import pytest
+import sqlalchemy as sa
 
 from sqlqueue.errors import StaleDelivery
 from tests.model.simulation.steps.world import FlowWorld
-from tests.support.internals import update_own_row
+from tests.support.internals import now, suspend, update_own_row
 
 SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
 """The first one on each database."""
 MAX_SEEDS, NIGHTLY_SEEDS = 40, 30
+KINDS = ("write", "call", "sleep", "signal", "receive", "join")
+MAIN_SITUATIONS = ("done with steps", "try after a backoff", "steps at once", "receive: returned", "forgotten write")
 SITUATIONS = (
     *("accepted", "duplicate", "late", "rolled back", "signal: returned", "signal: timed out", "sleep: returned"),
     *("join: returned", "join: JoinFailed", "join: JoinTimeout", "write: raised", "call: raised", "replayed error", "repeated step"),
@@ -25,24 +28,41 @@ SITUATIONS = (
     *("removed by replace", "removed by clear", "delete of a job with steps", "death", "freeze", "cut-off", "lost answer"),
     *("cancelled in a step", "kill in a step", "freeze in a step"),
     *("future date", "past date", "future time left", "past time left"),
+    *("try after a backoff", "try after a death", "last try", "finally during a backoff"),
+    *("gather", "TaskGroup", "return_exceptions", "steps at once", "error beside a step in flight"),
+    *(f"{kind} in a branch" for kind in KINDS),
+    *("receive: timed out", "post rolled back", "several values", "value after a timeout", "value for a later job"),
+    *("returned value", "timeout of a signal kept", "refused to forget a join"),
+    *(f"forgotten {kind}" for kind in KINDS),
 )
 
 
+def simulate_until(situations, simulate, first_seed):
+    reached = Counter()
+    for seed in range(first_seed, first_seed + MAX_SEEDS):
+        reached += simulate(seed, FlowWorld).history.reached
+        if not (missing := [situation for situation in situations if not reached[situation]]):
+            print(f"up to seed {seed}: {dict(reached)}")
+            return
+    pytest.fail(f"no seed has reached {missing}")
+
+
 @pytest.mark.slow
-@pytest.mark.any_database
 def test_jobs_with_steps_keep_the_guarantees(simulate, server):
-    assert simulate(SEEDS[server.name] + 1, FlowWorld).history.reached["done with steps"]
+    simulate_until(MAIN_SITUATIONS, simulate, SEEDS[server.name] + 1)
 
 
 @pytest.mark.nightly
 def test_jobs_with_steps_keep_the_guarantees_in_all_situations(simulate, server):
-    reached = Counter()
-    for seed in range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS):
-        reached += simulate(seed, FlowWorld).history.reached
-        if not (missing := [situation for situation in SITUATIONS if not reached[situation]]):
-            print(f"up to seed {seed}: {dict(reached)}")
-            return
-    pytest.fail(f"no seed has reached {missing}")
+    simulate_until(SITUATIONS, simulate, SEEDS[server.name])
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("sqlite")
+def test_a_seed_with_async_handlers_replays_exactly(simulate):
+    first = simulate(5, FlowWorld)
+    assert any(flow.is_async and flow.has_steps for flow in first.plans.flows.values())
+    assert simulate(5, FlowWorld).scheduler.trace == first.scheduler.trace
 
 
 @pytest.mark.nightly
@@ -53,10 +73,10 @@ def test_jobs_with_steps_keep_the_guarantees_with_new_seeds(simulate):
 
 
 def all_still_wait(connection, tables, keys):
-    return dict.fromkeys(keys, "waiting")
+    return {(row.key, row.job_id): "waiting" for row in connection.execute(tables.signals.select())}
 
 
-def insert_nothing(connection, tables, job_id, step, took=0.0):
+def insert_nothing(connection, tables, job_id, step):
     return step
 
 
@@ -65,8 +85,20 @@ def suppress_staleness(*arguments):
         update_own_row(*arguments)
 
 
+def load_nothing(connection, tables, job_id):
+    return [], connection.scalar(sa.select(now()))
+
+
+def suspend_for_one_wait(run, waits):
+    suspend(run, waits[:1])
+
+
+def swap_neighbours(head_key, number):
+    return f"{head_key} {number ^ 1 if number > 1 else number:018d}"
+
+
 FAULTS = {
-    "steps are not loaded": ("sqlqueue._execution.steps.history.load_steps", lambda *arguments: [], "D1"),
+    "steps are not loaded": ("sqlqueue._execution.steps.history.load_steps", load_nothing, "D1"),
     "a step is not recorded": ("sqlqueue._execution.steps.history.insert_step", insert_nothing, "D1"),
     "a caught error is not stored": ("sqlqueue._execution.steps.errors.StepErrors.note_raised", lambda *arguments: None, "D1"),
     "a stale worker writes": ("sqlqueue._execution.steps.history.update_own_row", suppress_staleness, "(C7|D1)"),
@@ -78,6 +110,18 @@ FAULTS = {
     "steps outlive their job": ("sqlqueue._lifecycle.transition.delete_steps", lambda *arguments: None, "I6"),
     "steps outlive a forgotten job": ("sqlqueue._lifecycle.retries.delete_steps", lambda *arguments: None, "I6"),
     "a key stays waited for": ("sqlqueue._steps.records.forget_waits", lambda *arguments: None, "I6"),
+    "the count of failures starts over": ("sqlqueue._execution.steps.retries.failures_in", lambda backoff: 0, "D1"),
+    "a backoff is skipped": ("sqlqueue._execution.steps.retries.StepRetries.end_backoff", lambda *arguments: None, "I4"),
+    "a finally runs its step": ("sqlqueue._execution.steps.runner.RunSteps._check_run", lambda self: None, "D1 .* in a finally"),
+    "steps in flight are dropped": ("sqlqueue._execution.steps.branches.Branches.fly", lambda self, work: work, "D1"),
+    "only one branch wakes its job": ("sqlqueue._execution.steps.branches.suspend", suspend_for_one_wait, "(D2|I4)"),
+    "values are out of order": ("sqlqueue._steps.mailboxes._value_key", swap_neighbours, "D2 .* has received"),
+    "a suspension misses a value": ("sqlqueue._steps.mailboxes.POSTED", "waiting", "D2 the wakeup"),
+    "earlier values are not handed over": ("sqlqueue._steps.mailboxes._hand_over", lambda *arguments: None, "D2"),
+    "a retry forgets earlier steps too": ("sqlqueue._lifecycle.rewinding.rows_from", lambda rows, name: rows, "D1"),
+    "a retry forgets no step": ("sqlqueue._lifecycle.rewinding.forget_steps", lambda *arguments: None, "D1"),
+    "a retry drops taken values": ("sqlqueue._steps.forgetting.StepRow.has_taken_value", False, "D2"),
+    "a retry forgets unfinished children": ("sqlqueue._lifecycle.rewinding.queued_below", lambda *arguments: [], "D1"),
 }
 
 

@@ -78,6 +78,7 @@ from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.run_writes import update_own_row
+from sqlqueue._execution.steps.suspending import suspend
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
 from sqlqueue._jobs import faults, parsing
@@ -86,7 +87,7 @@ from sqlqueue._jobs.context import context_of, run_of
 from sqlqueue._jobs.delivery import Limit
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
-from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
+from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status, Suspended
 from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._jobs.tasks import Process, entering
@@ -111,6 +112,7 @@ from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
 from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
+from sqlqueue._worker.async_jobs import AsyncJobs
 from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.group import group as process_group
@@ -160,6 +162,7 @@ __all__ = [
     "TRACEBACK_LENGTH",
     "TRIES",
     "UNTIL_STARTED",
+    "AsyncJobs",
     "Backoff",
     "BlockingCalls",
     "Bridge",
@@ -194,6 +197,7 @@ __all__ = [
     "Permit",
     "PushOptions",
     "Quarantine",
+    "QueueDatabase",
     "QueueShares",
     "Rate",
     "Registry",
@@ -210,6 +214,7 @@ __all__ = [
     "StoredTask",
     "Summary",
     "Supervisor",
+    "Suspended",
     "Tables",
     "Task",
     "TaskRun",
@@ -319,6 +324,7 @@ __all__ = [
     "store_jobs",
     "supervisor_for",
     "supervisor_of",
+    "suspend",
     "sweep_keys",
     "tables_of",
     "take_permits",

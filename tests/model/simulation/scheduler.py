@@ -4,9 +4,11 @@ Virtual time, and greenlets in place of threads. The seed decides which one runs
 
 from __future__ import annotations
 
+import asyncio
 import math
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
 from typing import NamedTuple
@@ -56,6 +58,8 @@ class Thread(greenlet):
     def __init__(self, process: Process, name: str, function: Callable[[], object], parent: greenlet) -> None:
         super().__init__(function, parent)
         self.process, self.name = process, name
+        self.resumes_in: greenlet = self
+        """Itself, or a greenlet that SQLAlchemy has started in it."""
         self.wake_at = self.stalled_until = 0.0
         self.condition: Callable[[], object] | None = None
         self.transactions = 0
@@ -75,25 +79,29 @@ class Scheduler:
     def __init__(self, random: Random) -> None:
         self.now = 0.0
         self.trace: list[str] = []
+        self.after_closing: list[Callable[[], object]] = []
         self._random = random
         self._main = getcurrent()
         self._threads: list[Thread] = []
         self._error: BaseException | None = None
-        self._is_closed = False
+        self.is_closed = False
 
     @property
     def current(self) -> Thread | None:
         thread = getcurrent()
-        return thread if isinstance(thread, Thread) else None
+        while thread is not None and not isinstance(thread, Thread):
+            thread = thread.parent
+        return thread
 
     def note(self, text: str) -> None:
-        if not self._is_closed:
+        if not self.is_closed:
             self.trace.append(f"{self.now:10.6f} {self.current or ''!s:18} {text}")
 
     def spawn(self, process: Process, name: str, function: Callable[[], object]) -> Thread:
         thread = Thread(process, name, function, self._main)
         stalls = [one.ends for one in process.troubles if one.kind == "stall" and one.thread in (None, name)]
         thread.stalled_until = max(stalls, default=0.0)
+        self._threads = [one for one in self._threads if not one.dead]
         self._threads.append(thread)
         return thread
 
@@ -118,29 +126,34 @@ class Scheduler:
         self.sleep(self._random.random() * WAKEUP_LATENCY)
 
     def _switch(self, until: float, condition: Callable[[], object] | None) -> None:
-        if self._is_closed:
+        if self.is_closed:
             raise GreenletExit
         thread = self.current
         assert thread is not None
         if thread.holds_locks:
             self.abort(AssertionError(f"C10 {thread} waits while its transaction holds locks:\n{''.join(traceback.format_stack())}"))
         thread.wake_at, thread.condition = until, condition
-        self._main.switch()
+        self._leave_thread()
         thread.resumed_at = self.now
+
+    def _leave_thread(self) -> None:
+        self.current.resumes_in = getcurrent()
+        with _outside_event_loop():
+            self._main.switch()
 
     def abort(self, error: BaseException) -> None:
         """End the run with this error. An exception would not do: workers contain what a handler or a listener raises."""
         if self.current is None:
             raise error
-        if self._is_closed:
+        if self.is_closed:
             raise GreenletExit
         self._error = error
-        self._main.switch()
+        self._leave_thread()
 
     def run(self, until: Thread) -> None:
         """Run all threads until this one has ended."""
         while not until.dead:
-            self._next().switch()
+            self._next().resumes_in.switch()
             if self._error is not None:
                 raise self._error
 
@@ -165,10 +178,28 @@ class Scheduler:
 
     def close(self) -> None:
         """Unwind all threads, so that they give their connections back."""
-        self._is_closed = True
+        self.is_closed = True
         for thread in self._threads:
             if not thread.dead:
-                thread.throw()
+                thread.resumes_in.throw()
+        for function in self.after_closing:
+            function()
+
+
+@contextmanager
+def _outside_event_loop() -> Iterator[None]:
+    """asyncio keeps the running loop and task for each real thread, so other simulated ones would see them."""
+    loop = asyncio._get_running_loop()
+    task = loop and asyncio.current_task()
+    if task is not None:
+        asyncio._leave_task(loop, task)
+    asyncio._set_running_loop(None)
+    try:
+        yield
+    finally:
+        asyncio._set_running_loop(loop)
+        if task is not None:
+            asyncio._enter_task(loop, task)
 
 
 class VirtualLock:

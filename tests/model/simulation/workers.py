@@ -70,6 +70,10 @@ class Worker(Process):
     def is_serving(self) -> bool:
         return self.is_alive and self.started_at < self.stopping_since == math.inf
 
+    @property
+    def has_had_trouble(self) -> bool:
+        return self.was_killed or self.has_crashed or bool(self.troubles)
+
     def runs(self) -> list[Run]:
         return [run for run in self._world.history.running if run.lease.worker is self]
 

@@ -6,16 +6,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from sqlalchemy.orm import Session
 
 from sqlqueue import Key, batch
 from tests.model.simulation import faults
+from tests.model.simulation.event_loop import simulate_async_jobs
 from tests.model.simulation.history import QUEUES
 from tests.model.simulation.network import REFUSED, SILENT, Trap
 from tests.model.simulation.scheduler import Process
-from tests.model.simulation.steps import checks
+from tests.model.simulation.steps import checks, mailboxes, rewinds
 from tests.model.simulation.steps.application import FlowApplication
 from tests.model.simulation.steps.flows import Flow, Plans, Step
 from tests.model.simulation.tables import Tables, effects
@@ -23,6 +26,7 @@ from tests.model.simulation.world import SECONDS, World
 
 FAULTS = ("kill", "lose_answer", "freeze", "cut-off", "stop", "crash")
 OPERATORS = ("cancel", "cancel", "cancel_and_retry", "retry", "retry", "forget", "abandon", "delete", "clear", "cancel_batch")
+OPERATORS += ("rewind", "rewind", "rewind")
 MAX_QUEUED = 12
 
 
@@ -43,9 +47,15 @@ class FlowWorld(World):
         self.operators = [] if seed % 4 == 0 else list(OPERATORS)
         self.faults = [] if seed % 3 == 0 else [FAULTS[seed // 3 % len(FAULTS)], *self.random.sample(FAULTS, 2)]
 
+    def _replace_real_waits(self, patch: pytest.MonkeyPatch) -> None:
+        super()._replace_real_waits(patch)
+        time = SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep)
+        patch.setattr("sqlqueue._execution.steps.history.time", time)
+        simulate_async_jobs(patch, self.scheduler)
+
     @property
     def has_had_trouble(self) -> bool:
-        return any(worker.was_killed or worker.has_crashed or worker.troubles for worker in self.workers)
+        return any(worker.has_had_trouble for worker in self.workers)
 
     def _committed(self, action: str | None = None) -> None:
         self.notifications.commits += 1
@@ -73,7 +83,7 @@ class FlowWorld(World):
                 self.random.choice((self._push, self._push, self._push_ordered, self._push_replacing, self._push_batch))()
 
     def _push(self, action: str = "push", **options: Any) -> None:
-        flow = self._plan(**options)
+        flow = self.plan(**options)
         self._do(action, self.application.bind(flow).push, flow.label)
 
     def _push_ordered(self) -> None:
@@ -89,22 +99,24 @@ class FlowWorld(World):
         self.start("replacer", twice)
 
     def _push_batch(self) -> None:
-        bind, callback = self.application.bind, self._plan()
-        callback.members = [self._plan(), self._plan()]
+        bind, callback = self.application.bind, self.plan()
+        callback.members = [self.plan(), self.plan()]
         pushed = self._do("push", batch(map(bind, callback.members), on_finish=bind(callback)).push, callback.members)
         self._batches[pushed.id] = callback.members
 
-    def _plan(self, **options: Any) -> Flow:
-        flow = self.plans.flow(**options)
+    def plan(self, parent: Flow | None = None, **options: Any) -> Flow:
+        flow = self.plans.flow(parent, **options)
         for step in flow.steps + [step for join in flow.steps for child in join.children for step in child.steps]:
-            if step.sent == "early":
+            if step.sent == "early" and parent is None:
                 self._send(step)
+            elif step.sent == "early":  # its commit is checked, which has to wait until the retry is accounted for
+                self.start("sender", partial(self._send, step))
         return flow
 
     # --- senders
 
     def reach(self, step: Step) -> None:
-        """A handler is about to wait for this signal."""
+        """A handler is about to call this step, which may wait for a signal or a value."""
         if not step.is_reached and step.sent != "never":
             step.is_reached = True
             for _ in range(self.random.choice((1, 1, 2)) - (step.sent == "early")):
@@ -127,6 +139,11 @@ class FlowWorld(World):
             self._signal(session, step, commits=True)
 
     def _signal(self, session: Session, step: Step, *, commits: bool) -> None:
+        if step.kind == "receive":
+            mailboxes.post(self, session, step.flow.mailbox, commits=commits)
+            step.is_signalled |= commits
+            self._committed("post")
+            return
         answer = self.application.queue.signal(session, step.name, value := f"value {self.random.random()}")
         self.scheduler.note(f"signals {step.name}: {answer}{'' if commits else ', and rolls back'}")
         checks.check_answer(step, answer)
@@ -161,8 +178,14 @@ class FlowWorld(World):
                 for waiting in [one for one in self._in_state("queued") if one.row.reserved_by == "wait:signal"][:2]:
                     self._intervene("cancel", waiting)
                     self._intervene("forget", waiting)
-            case "retry" | "forget":
-                self._do(action, lambda session: getattr(queue.failed, action)(id=flow.id), flow)
+            case "retry":
+                retry = random.choice((rewinds.retry, rewinds.retry_from_step, rewinds.retry_from_step))
+                self._do(action, lambda session: retry(self, flow), flow)
+            case "forget":
+                self._do(action, lambda session: queue.failed.forget(id=flow.id), flow)
+            case "rewind":  # aimed at a job that has taken values
+                receivers = [one for one in self._in_state("queued") if any(step.stored and step.accepted for step in one.steps)]
+                self._intervene("cancel_and_retry", random.choice(receivers or [flow]))
             case "delete":
                 self.history.reached["delete of a job with steps"] += flow.has_steps
                 is_deleted = self._do(action, lambda session: queue.delete(session, flow.id), flow)
@@ -188,18 +211,20 @@ class FlowWorld(World):
             action = actions.get(name) or partial(self._hold_up, worker, name)
             self.network.traps.append(Trap(worker, (threads,), lambda thread: action()))
 
-    def interrupt(self, flow: Flow) -> None:
-        """The function of a step is running. Sometimes its job is taken away meanwhile."""
-        worker, luck = self.scheduler.current.process, self.random.random()
-        if self.scheduler.now > SECONDS or luck > 0.1:
-            return
+    def interrupt(self, flow: Flow) -> float:
+        """The function of a step is running. Sometimes its job is taken away meanwhile. Returns how long the step waits for that."""
+        luck = self.random.random()
+        if self.scheduler.now > SECONDS or self.scheduler.is_closed or luck > 0.1:
+            return 0
         if luck < 0.05 and self.operators:
             self.history.reached["cancelled in a step"] += 1
             self.start("operator", partial(self._intervene, "cancel_and_retry", flow))
-            self.scheduler.sleep(self.random.choice((0.01, 1)))
-        elif names := [name for name in self.faults if name in ("kill", "freeze", "cut-off")]:
+            return self.random.choice((0.01, 1))
+        if names := [name for name in self.faults if name in ("kill", "freeze", "cut-off")]:
+            worker = self.scheduler.current.process
             self.history.reached[f"{(name := self.random.choice(names))} in a step"] += 1
             (worker.kill if name == "kill" else partial(self._hold_up, worker, name))()
+        return 0
 
     def _hold_up(self, worker: Process, name: str) -> None:
         self.scheduler.note(f"{worker} has a {name} of {(seconds := faults.some_time(self)):.3f} s")
