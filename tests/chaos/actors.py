@@ -210,7 +210,7 @@ PATIENCE = {"policy.settling.HANDOVER_SECONDS": 10.0, "policy.series.MAX_WAIT": 
 """Most serial workers have these, so that series form on a busy machine too. Neither order nor limits may depend on them."""
 
 
-def perform(role: Role) -> None:
+def perform(role: Role, part: Callable[[Role], int]) -> None:
     """
     Be this actor until told to stop; never returns.
     """
@@ -220,7 +220,7 @@ def perform(role: Role) -> None:
     threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
     code = GAVE_UP
     try:
-        code = PARTS[role.kind](role)
+        code = part(role)
     except BaseException:
         traceback.print_exc()
     sys.stderr.flush()

@@ -33,7 +33,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
-from tests.chaos import actors, checker
+from tests.chaos import actors, checker, trip_checker, trip_clients, trips
 from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_queue
 from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.citus import citus
@@ -49,9 +49,12 @@ PLACES = (*NAMES, *CLUSTERS)
 WORKERS = 4
 SERIAL_WORKERS = 2
 PRODUCERS = 3
+TRIP_WORKERS = 2
+PARTS = {**actors.PARTS, "trip-worker": trips.work, "trip-client": trip_clients.book_trips}
 TICK = 0.05
 BLOWS_AFTER = (0.5, 2.0)
 SERIAL_BLOWS_AFTER = (2.0, 6.0)  # rarer, as a worker needs some quick runs before it leases a series
+TRIP_BLOWS_AFTER = (2.0, 5.0)
 LAST_BURST = 15.0
 """Seconds before the end. The jobs of a key run one by one and would prolong the drain, so a shorter storm has no bursts."""
 FREEZE = (LEASE * 1.1, LEASE * 2.2)
@@ -139,7 +142,7 @@ class Storm:
         self.queue, _ = build_queue(self.arena.urls[0])
         self.engine = sa.create_engine(self.arena.urls[0], poolclass=NullPool, isolation_level="AUTOCOMMIT")
         self.context = multiprocessing.get_context("forkserver")
-        self.context.set_forkserver_preload(["tests.chaos.actors", "tests.chaos.checker", "tests.chaos.failover"])
+        self.context.set_forkserver_preload(["tests.chaos.actors", "tests.chaos.checker", "tests.chaos.failover", "tests.chaos.trips"])
         self.calm = threading.Event()
         self.incidents.one_clock = self.arena.one_clock
         self.incidents.steady_commits = self.arena.steady_commits
@@ -154,6 +157,7 @@ class Storm:
         Rage for so many seconds, let the workers finish, and judge.
         """
         checker.create_tables(self.engine, tables_of(self.queue))
+        trips.create_tables(self.engine)
         self.arena.after_creating()
         beside = [threading.Thread(target=self._watch), threading.Thread(target=self._strike)]
         try:
@@ -165,7 +169,9 @@ class Storm:
                 thread.join()
             self._drain()
             self._dismiss("worker")
+            self._dismiss("trip-worker")
             evidence = self._collect()
+            self._judge_trips()
         finally:
             self.calm.set()
             self._kill_all()
@@ -179,12 +185,19 @@ class Storm:
         self._bursts_until = time.time() + seconds - LAST_BURST
         self._wanted["worker", True] = SERIAL_WORKERS if seconds > LAST_BURST else 0
         self._start("operator")
+        if not self.series_only:
+            self._wanted["trip-worker", False] = TRIP_WORKERS
+            self._start("trip-client")
         if self.arena.name == "sqlite":
             self._start("locker")
         until = time.monotonic() + seconds
         next_blows = {False: time.monotonic() + 1.0, True: time.monotonic() + 3.0 if seconds > LAST_BURST else math.inf}
+        next_trip_blow = time.monotonic() + 3.0
         while time.monotonic() < until:
             self._keep_up()
+            if time.monotonic() >= next_trip_blow and not self.servers_only:
+                self._hit_trip_worker()
+                next_trip_blow = time.monotonic() + self.dice.uniform(*TRIP_BLOWS_AFTER)
             for is_serial, next_blow in next_blows.items():
                 if time.monotonic() >= next_blow and not self.servers_only:
                     self._hit_somebody(is_serial=is_serial)
@@ -196,9 +209,10 @@ class Storm:
         number = self._started[kind]
         url = self.arena.urls[number % len(self.arena.urls)]
         role = Role(f"{kind}-{number}", kind, url, str(self.seed), str(self.folder), not self.servers_only, is_serial, self._bursts_until)
-        process = self.context.Process(target=actors.perform, args=(role,), daemon=True)
+        process = self.context.Process(target=actors.perform, args=(role, PARTS[kind]), daemon=True)
         process.start()
-        self.actors.append(Actor(role, process, {POISONED} if kind == "worker" else {DIED_BEFORE_COMMIT}))
+        code = {"worker": POISONED, "trip-worker": POISONED, "trip-client": 0}.get(kind, DIED_BEFORE_COMMIT)
+        self.actors.append(Actor(role, process, {code}))
 
     def _keep_up(self, *, producing: bool = True) -> None:
         """
@@ -209,7 +223,7 @@ class Storm:
                 self._thaw(actor)
         self._bury_the_dead()
         for (kind, is_serial), number in self._wanted.items():
-            while (producing or kind == "worker") and self._count(kind, is_serial=is_serial) < number:
+            while (producing or kind.endswith("worker")) and self._count(kind, is_serial=is_serial) < number:
                 self._start(kind, is_serial=is_serial)
 
     def _bury_the_dead(self) -> None:
@@ -255,6 +269,11 @@ class Storm:
         if victims:
             blow(self.dice.choice(victims))
 
+    def _hit_trip_worker(self) -> None:
+        blow = self.dice.choice((self._kill, self._kill, self._stop, self._cut_short, self._freeze))
+        if victims := [actor for actor in self.actors if actor.works and actor.role.kind == "trip-worker"]:
+            blow(self.dice.choice(victims))
+
     def _kill(self, actor: Actor) -> None:
         self.blows[f"{actor.role.kind}s killed"] += 1
         self.incidents.killed.add(actor.role.name)
@@ -283,7 +302,8 @@ class Storm:
         actor.signal(signal.SIGTERM)
 
     def _freeze(self, actor: Actor) -> None:
-        if any(other.thaws is not None and other.role.is_serial == actor.role.is_serial for other in self.actors):
+        frozen = [(other.role.kind, other.role.is_serial) for other in self.actors if other.thaws is not None]
+        if (actor.role.kind, actor.role.is_serial) in frozen:
             return
         self.blows["freezes"] += 1
         actor.froze = time.time()
@@ -330,12 +350,14 @@ class Storm:
         for actor in self.actors:
             if actor.thaws is not None:
                 self._thaw(actor)
+        (self.folder / trip_clients.CALM).touch()
         for kind in ("producer", "operator", "locker"):
             self._dismiss(kind)
         until = time.monotonic() + DRAIN_PATIENCE
-        while self._waiting() and time.monotonic() < until:
+        while (self._count("trip-client", is_serial=False) or self._waiting()) and time.monotonic() < until:
             self._keep_up(producing=False)
             time.sleep(TICK)
+        self._dismiss("trip-client")
 
     def _waiting(self) -> bool:
         try:
@@ -364,6 +386,16 @@ class Storm:
             for statement in self.arena.before_reading:
                 connection.exec_driver_sql(statement)
             return checker.collect(connection, tables_of(self.queue), checker.read_journals(self.folder), self.incidents)
+
+    def _judge_trips(self) -> None:
+        if self.series_only:
+            return
+        with self.engine.connect() as connection:
+            for statement in self.arena.before_reading:
+                connection.exec_driver_sql(statement)
+            evidence = trip_checker.collect(connection, self.folder)
+        self.blows.update(evidence.counts())
+        self.violations += evidence.violations()
 
     def _kill_all(self) -> None:
         for actor in self.actors:
