@@ -50,6 +50,8 @@ def raise_if_halted(run: HandlerRun, error: BaseException) -> None:
     Replace Halted by its cause, which middleware and the worker understand. A TaskGroup may have wrapped it.
     """
     if run.halted_by is not None and any(type(link) is Halted for link in chain(error)):
+        if run.is_halt_final:  # show the handler's line
+            run.halted_by.with_traceback(error.__traceback__)
         raise run.halted_by from run.halted_by.__cause__
 
 

@@ -18,10 +18,9 @@ from .._arguments.serialization import Serializer, read_value, write_value
 from .._runs.halting import fail_job
 from .._runs.handler_run import HandlerRun
 from .._runs.held_job import Progress
-from .._telemetry.logs import log
 from ..errors import ArgumentError, OptionError
 from .backoff import Backoff
-from .outcomes import Release, Suspended
+from .outcomes import Release
 from .session_types import AsyncTransaction, Transaction
 from .steps import Child, Kind, RetryPolicy, StepFunction, StepRunner, WaitRequest, WithoutQueue, check_step_name
 
@@ -35,6 +34,7 @@ __all__ = [
     "current_job",
     "current_run",
     "make_current",
+    "run_in",
     "run_of",
 ]
 
@@ -46,10 +46,6 @@ A = TypeVar("A", bound=AsyncTransaction)
 NOTE_LENGTH = 200
 MAX_CURSOR_BYTES = 16 * 1024
 MISUSE = (TypeError, OptionError, RuntimeError)
-LATE_BRANCH = (
-    "job %d (%s) was suspended before one of its tasks reached context.%s(), which now has to wait too: "
-    "move what that task awaits before it into a step"
-)
 
 
 class _StepMethods:
@@ -583,8 +579,6 @@ def _runner(run: HandlerRun | None, method: str) -> StepRunner:
     if run is None:
         return WithoutQueue()
     if run.step_source is None:
-        if type(run.halted_by) is Suspended:
-            log.warning(LATE_BRANCH, *run.held.label, method, job=run.delivery)
         raise RuntimeError("the run of this job has ended, so it cannot have more steps")
     with _RefusingMisuse(run):
         if method.endswith("_async"):
@@ -675,6 +669,14 @@ def current_run() -> HandlerRun | None:
     The internal state of the run that this code is part of.
     """
     current = _current.get()
+    return run_of(current) if isinstance(current, JobContext) else current
+
+
+def run_in(variables: contextvars.Context) -> HandlerRun | None:
+    """
+    `current_run` for the context variables of another task.
+    """
+    current = variables.get(_current)
     return run_of(current) if isinstance(current, JobContext) else current
 
 

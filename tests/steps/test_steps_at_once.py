@@ -279,3 +279,40 @@ def test_steps_in_threads_are_refused_and_the_first_is_recorded(shop):
     assert statuses(shop.drain()) == ["failed"]
     assert "asyncio.gather()" in shop.failed.get(id).error_message
     assert [step.name for step in shop.lookup(id).steps] == ["first"]
+
+
+@each_way
+@pytest.mark.parametrize("waiting", ["branch", "handler"])
+def test_a_suspension_waits_for_a_task_on_its_way_to_a_step_but_not_for_blocked_ones(shop, effects, caplog, together, waiting):
+    async def flow(context):
+        async def ask():
+            await asyncio.sleep(0.1)
+            await context.step_async("ask", effects.append, "ask")
+
+        async def blocked():
+            await asyncio.Semaphore(0).acquire()
+            await context.step_async("never", str)
+
+        async def nested():
+            await context.step_async("first", str)
+            await together(context.wait_for_async("answer"), blocked())
+
+        if waiting == "branch":
+            await together(nested(), ask())
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ask())
+            await context.wait_for_async("answer")
+
+    start_async(shop, flow)
+    assert (statuses(shop.drain()), effects) == (["released"], ["ask"])
+    assert "still busy" not in caplog.text
+
+
+@pytest.mark.slow
+def test_a_task_that_stays_busy_is_left_behind_with_a_warning(shop, caplog):
+    async def late(context):
+        await asyncio.sleep(600)
+
+    start_async(shop, lambda context: asyncio.gather(late(context), context.sleep_async("nap", 60)))
+    assert statuses(shop.drain()) == ["released"]
+    assert "still busy outside of a step" in caplog.text

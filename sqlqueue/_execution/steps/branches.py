@@ -22,8 +22,9 @@ from typing import Any, NamedTuple, TypeVar
 from ..._jobs.outcomes import Suspension
 from ..._runs.halting import Halted
 from ..._runs.handler_run import HandlerRun
-from ..timeouts import frames_of_coroutine
+from ..._telemetry.logs import log
 from .suspending import suspend
+from .task_states import is_busy, is_leaving_task_group, tasks_with_context
 
 __all__ = ["Branches", "DatabaseTurns"]
 
@@ -32,9 +33,14 @@ T = TypeVar("T")
 LOOP_TURNS = 12
 """How often the event loop turns before each decision, so that results and errors pass through nested gathers."""
 PAUSE = 0.25
-"""Seconds for what the handler awaits outside of steps: its clean-up after an error, or a branch's way to a step."""
-BUSY_BRANCH_PAUSE = 2.0
-"""The same before a suspension, if a branch is known to be under way. It may as well wait for another branch."""
+"""Seconds in which an error can leave the handler, through clean-up that awaits something."""
+BUSY_LIMIT = 10.0
+"""Seconds that the end of a run waits for a task that is busy outside of steps. It may never call another."""
+POLL = 0.02
+STILL_BUSY = (
+    "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
+    "run now: put slow work into steps, and end other tasks before a wait"
+)
 
 
 class DatabaseTurns:
@@ -136,17 +142,17 @@ class Branches:
     async def wait_to_start(self, number: int) -> None:
         await self._wait_in(self._starts, number)
 
-    async def wait_to_raise(self, number: int, error: BaseException) -> None:
+    async def wait_to_raise(self, number: int) -> None:
         await self._wait_in(self._errors, number)
-        if self._has_returned:
-            self._late_error = self._late_error or error
 
     async def park(self, number: int, wait: Suspension) -> None:
         """
         Suspend the job as soon as no branch can go on. Returns if the wait has to be checked again before that.
         """
         if self._coordinator is None:
-            suspend(self._run, [wait])
+            if self._is_closed or not any(tasks_with_context(self._run)):
+                suspend(self._run, [wait])
+            self._coordinator = asyncio.create_task(self._coordinate())
         await self._wait_in(self._parked, number, wait)
 
     def unwind(self) -> None:
@@ -182,11 +188,7 @@ class Branches:
             self._handler.uncancel()
         try:
             if error is None and not self._run.timed_out:
-                self._has_returned = True
-                await _let_tasks_run()
-                while self.in_flight or self._holds or self._starts or self._replays or self._errors:
-                    await asyncio.sleep(PAUSE / 10)
-                    await _let_tasks_run()
+                await self._finish_branches()
             self._stop()
             if self._flights and not (self._run.timed_out or type(error) is asyncio.CancelledError):
                 await asyncio.wait(self._flights)
@@ -201,6 +203,16 @@ class Branches:
             raise self._late_error
         if self._has_cancelled_handler and not self._handler.cancelling():
             raise Halted
+
+    async def _finish_branches(self) -> None:
+        self._has_returned = True
+        while True:
+            await _let_tasks_run()
+            has_work = self.in_flight or self._holds or self._starts or self._replays or self._errors
+            if not (has_work or self._must_wait_for_tasks("ends")):
+                break
+            await asyncio.sleep(POLL)
+        await _let_tasks_run()  # for the error of a branch that has just ended
 
     def _stop(self) -> None:
         assert self._coordinator is not None
@@ -225,7 +237,7 @@ class Branches:
     async def _cancel(self, flight: asyncio.Task[Any]) -> None:
         try:
             await _let_tasks_run()
-            if self.is_failing or any(map(_is_leaving_task_group, (self._handler, *self._branches))):
+            if self.is_failing or any(map(is_leaving_task_group, (self._handler, *self._branches))):
                 await self._let_finish(flight)
         finally:
             flight.cancel()
@@ -246,8 +258,10 @@ class Branches:
             flight.exception()  # its branch raises it, unless that was cancelled
 
     def _branch_ended(self, task: asyncio.Task[Any]) -> None:
-        if self._run.halted_by is not None and not task.cancelled():
-            task.exception()  # or asyncio would log the halt
+        if (self._run.halted_by is not None or self._has_returned) and not task.cancelled():
+            error = task.exception()  # which also keeps asyncio from logging a halt
+            if self._has_returned:
+                self._late_error = self._late_error or error
         self._note_change()
 
     # --- the coordinator
@@ -287,7 +301,7 @@ class Branches:
             _release([heapq.heappop(self._replays)])
             return 0
         for line in (self._starts, self._errors, self._parked):
-            line[:] = sorted(waiter for waiter in line if not waiter.release.cancelled())
+            line[:] = sorted(waiter for waiter in line if not waiter.release.done())
         if self._run.halted_by is not None and (self._starts or self._parked):
             _release(self._starts)
             _release(self._parked)
@@ -316,29 +330,30 @@ class Branches:
         return 0
 
     def _suspend_if_idle(self) -> float | None:
+        """
+        While other branches are at work, a short backoff or sleep ends without a suspension.
+        """
         waits = [waiter.wait for waiter in self._parked if waiter.wait is not None]
-        if self.in_flight:
-            return self._wake_due_waits()
-        parked = {waiter.task for waiter in self._parked}
-        is_busy = any(not task.done() and task not in parked for task in self._branches)
-        left = self._changed_at + (BUSY_BRANCH_PAUSE if is_busy else PAUSE) - _now()
-        if left > 0:
-            return left
-        with suppress(Halted):
-            suspend(self._run, waits)
-        return 0
-
-    def _wake_due_waits(self) -> float:
-        """
-        A short backoff or sleep does not have to wait for a long step in another branch.
-        """
-        if (left := self._changed_at + PAUSE - _now()) > 0:
-            return left
-        now = self._run.delivery.clock()
-        due = [waiter for waiter in self._parked if waiter.wait is not None and waiter.wait.ends <= now]
-        _release(due)
-        self._parked[:] = [waiter for waiter in self._parked if not waiter.release.done()]
+        if not (self.in_flight or self._must_wait_for_tasks("is suspended")):
+            with suppress(Halted):
+                suspend(self._run, waits)
+            return 0
+        if _now() >= self._changed_at + POLL:  # a wait whose key is locked stays due
+            now = self._run.delivery.clock()
+            _release([waiter for waiter in self._parked if waiter.wait is not None and waiter.wait.ends <= now])
         return PAUSE
+
+    def _must_wait_for_tasks(self, ending: str) -> bool:
+        """
+        Whether a task may be on its way to a step. After `BUSY_LIMIT` this warns instead.
+        """
+        others = {*self._branches, *tasks_with_context(self._run)} - {waiter.task for waiter in self._parked}
+        if not any(map(is_busy, others)):
+            return False
+        if _now() < self._changed_at + BUSY_LIMIT:
+            return True
+        log.warning(STILL_BUSY, *self._run.held.label, ending, job=self._run.delivery)
+        return False
 
 
 def _release(line: list[_Waiter]) -> None:
@@ -355,8 +370,3 @@ def _now() -> float:
 async def _let_tasks_run() -> None:
     for _ in range(LOOP_TURNS):
         await asyncio.sleep(0)
-
-
-def _is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
-    frames = () if task is None else frames_of_coroutine(task.get_coro())
-    return any(frame.f_code.co_qualname == "TaskGroup.__aexit__" for frame in frames)

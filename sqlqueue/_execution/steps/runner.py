@@ -146,8 +146,8 @@ class RunSteps:
             try:
                 self._reach(kind, name, function)
                 return await self._take_turns(branches, number, kind, name, work)
-            except (Exception, Halted) as error:
-                await branches.wait_to_raise(number, error)
+            except (Exception, Halted):
+                await branches.wait_to_raise(number)
                 if self._run.halted_by is not None:
                     branches.unwind()
                     raise Halted from None
