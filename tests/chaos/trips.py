@@ -32,6 +32,8 @@ BACKOFF = 0.5
 SHORT = 0.2
 LONG = timedelta(days=3)
 """A lost wakeup leaves its job stuck, however slow the machine is."""
+DEATHS = ("second try", "branch", "returned value", None, None)
+"""Where trips kill their workers, in turn. A short run may have no other fault at these places."""
 NEEDS_REPAIR = "the trip needs a repair"
 
 tables = tables_of(Queue(prefix=PREFIX))
@@ -122,6 +124,7 @@ class Booking:
     async def _reserve(self) -> None:
         async def after_sleep() -> None:
             await self._context.sleep_async("pause", SHORT)
+            self._die_once("branch")
             await self._write("car")
 
         async def after_value() -> None:
@@ -142,8 +145,11 @@ class Booking:
         is_repaired = await self._context.step_async("review", review, self._trip)
         if is_repaired:  # meanwhile the later job empties the mailbox, and must not get the returned values
             await self._context.wait_for_async(f"go:{self._trip}", timeout=LONG)
-        values = [await self._receive(name, LONG) for name in ("second", "third")]
-        await self._write(f"next {values}")
+        second = await self._receive("second", LONG)
+        if is_repaired:
+            self._die_once("returned value")
+        third = await self._receive("third", LONG)
+        await self._write(f"next {[second, third]}")
         if not is_repaired:
             raise Fail(NEEDS_REPAIR)
 
@@ -157,9 +163,8 @@ class Booking:
         await self._context.step_async(name, self._act, name, seconds, failures)
 
     async def _charge(self) -> None:
-        if self._role.may_die and self._trip % 3 == 0 and self._count("raised", "charge") and not self._count("died", "charge"):
-            self._note("died", "charge")
-            os._exit(POISONED)
+        if self._count("raised", "charge"):
+            self._die_once("second try")
         await self._act("charge", 0, 100 if is_declined(self._trip) else TRIES - 1)
 
     async def _act(self, name: str, seconds: float, failures: int) -> None:
@@ -168,6 +173,11 @@ class Booking:
         if self._count("raised", name) < failures:
             self._note("raised", name)
             raise Declined(name)
+
+    def _die_once(self, place: str) -> None:
+        if self._role.may_die and DEATHS[self._trip % len(DEATHS)] == place and not self._count("died", place):
+            self._note("died", place)
+            os._exit(POISONED)
 
     @contextmanager
     def _noting_run(self) -> Iterator[None]:
