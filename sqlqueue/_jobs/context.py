@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import inspect
 import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from functools import partial
+from functools import partial, wraps
 from types import MappingProxyType
-from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, overload
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast, overload
 
 from .._arguments.serialization import Serializer, read_value, write_value
 from .._runs.halting import fail_job
@@ -38,6 +39,7 @@ __all__ = [
     "run_of",
 ]
 
+F = TypeVar("F", bound=Callable[..., Any])
 P = ParamSpec("P")
 R = TypeVar("R")
 S = TypeVar("S", bound=Transaction)
@@ -46,6 +48,32 @@ A = TypeVar("A", bound=AsyncTransaction)
 NOTE_LENGTH = 200
 MAX_CURSOR_BYTES = 16 * 1024
 MISUSE = (TypeError, OptionError, RuntimeError)
+
+
+def _checking_call(method: F) -> F:
+    """
+    Treat a call with the wrong parameters, such as `context.sleep(60)`, like any other misuse of steps.
+    """
+
+    def refuse(owner: _StepMethods, error: TypeError) -> None:
+        if error.__traceback__ is not None and error.__traceback__.tb_next is None:  # the method has not begun
+            parameters = list(inspect.signature(method).parameters.values())[1:]
+            usage = ", ".join(str(parameter.replace(annotation=parameter.empty)) for parameter in parameters)
+            context, _ = owner._step_scope()  # noqa: SLF001  # hidden from users, not from this module
+            with _RefusingMisuse(run_of(context)):
+                raise TypeError(f"{str(error).partition('.')[2]}: call it as {method.__name__}({usage})") from None
+
+    def checked(self: _StepMethods, /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(self, *args, **kwargs)
+        except TypeError as error:
+            refuse(self, error)
+            raise
+
+    async def checked_async(self: _StepMethods, /, *args: Any, **kwargs: Any) -> Any:
+        return await checked(self, *args, **kwargs)
+
+    return cast(F, wraps(method)(checked_async if inspect.iscoroutinefunction(method) else checked))
 
 
 class _StepMethods:
@@ -70,6 +98,7 @@ class _StepMethods:
     ) -> R: ...
     @overload
     def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    @_checking_call
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """
         Call a function and store its result. When the job runs again, the step returns that result instead.
@@ -126,6 +155,7 @@ class _StepMethods:
     ) -> R: ...
     @overload
     async def step_async(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    @_checking_call
     async def step_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """
         `step` for async handlers. Several can run at once, under `asyncio.gather` or a `TaskGroup`.
@@ -359,6 +389,7 @@ class JobContext(_StepMethods):
         if self._lost or self._stopping:
             raise Release
 
+    @_checking_call
     def retrying(
         self,
         *,
@@ -383,6 +414,7 @@ class JobContext(_StepMethods):
         with _RefusingMisuse(self._job):
             return RetryingSteps(self, RetryPolicy.checked(max_attempts, backoff, retry_on))
 
+    @_checking_call
     def now(self, name: str, /) -> datetime:
         """
         A step that returns the database's time, in UTC. Unlike `datetime.now()`, it is the same in every run of the
@@ -393,12 +425,14 @@ class JobContext(_StepMethods):
         """
         return self.step(name, _runner(self._job, "now").current_time)
 
+    @_checking_call
     async def now_async(self, name: str, /) -> datetime:
         """
         `now` for async handlers.
         """
         return await self.step_async(name, _runner(self._job, "now_async").current_time)
 
+    @_checking_call
     def wait_for(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         Return the value of the signal with this key.
@@ -419,6 +453,7 @@ class JobContext(_StepMethods):
         request = WaitRequest(Kind.SIGNAL, self._name(key, "key"), timeout)
         return _runner(self._job, "wait_for").wait(request)
 
+    @_checking_call
     async def wait_for_async(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         `wait_for` for async handlers.
@@ -426,6 +461,7 @@ class JobContext(_StepMethods):
         request = WaitRequest(Kind.SIGNAL, self._name(key, "key"), timeout)
         return await _runner(self._job, "wait_for_async").wait_async(request)
 
+    @_checking_call
     def receive(self, name: str, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         Take the oldest value from the mailbox with this key. Until `Queue.post` has added one, the job is suspended.
@@ -443,6 +479,7 @@ class JobContext(_StepMethods):
         request = WaitRequest(Kind.RECEIVE, self._name(name), timeout, self._name(key, "key"))
         return _runner(self._job, "receive").wait(request)
 
+    @_checking_call
     async def receive_async(
         self, name: str, key: str, /, *, timeout: float | timedelta | datetime | None = None
     ) -> Any:
@@ -452,6 +489,7 @@ class JobContext(_StepMethods):
         request = WaitRequest(Kind.RECEIVE, self._name(name), timeout, self._name(key, "key"))
         return await _runner(self._job, "receive_async").wait_async(request)
 
+    @_checking_call
     def sleep(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
         Suspend the job for some time, or until a date. The first call stores the end, and later runs keep to that.
@@ -466,12 +504,14 @@ class JobContext(_StepMethods):
         """
         _runner(self._job, "sleep").wait(WaitRequest(Kind.SLEEP, self._name(name), duration))
 
+    @_checking_call
     async def sleep_async(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
         `sleep` for async handlers.
         """
         await _runner(self._job, "sleep_async").wait_async(WaitRequest(Kind.SLEEP, self._name(name), duration))
 
+    @_checking_call
     def join(
         self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
     ) -> list[Any]:
@@ -495,6 +535,7 @@ class JobContext(_StepMethods):
         results: list[Any] = _runner(self._job, "join").wait(request)
         return results
 
+    @_checking_call
     async def join_async(
         self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None
     ) -> list[Any]:

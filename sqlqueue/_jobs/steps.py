@@ -184,6 +184,8 @@ class StepSignature(Signature):
 
 
 def _read_signature(function: Callable[..., Any], context_type: type) -> StepSignature:
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise RegistrationError("the function of a step cannot be a generator: return a list")
     try:
         signature_of(function)
         is_readable = not isinstance(function, type)
@@ -240,6 +242,7 @@ class StepFunction:
             function = function.function  # type: ignore[attr-defined]
         self.signature: StepSignature = _signature_of_step(function, type(context))
         self._function = partial(function, context) if self.signature.takes_context else function
+        self.function = function
         self.args = args
         self.kwargs = kwargs
         self.run = run

@@ -21,6 +21,7 @@ from .._arguments.encryption import is_encrypted
 from .._arguments.models import write_with_models
 from .._arguments.serialization import encode_untyped, from_json, read_value, to_json
 from .._database import database_of
+from .._database.connections.session_watch import session_watcher
 from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
@@ -547,6 +548,8 @@ class Pusher:
             created: those that were written, with their ids if these are known.
         """
         self.root.has_pushed = True
+        if (watcher := session_watcher.get()) is not None and jobs and not jobs[0].options.unique:
+            watcher.note_push(jobs[0].name)
         if JobPushed in self._listeners.kinds:
             self._emit_all(JobPushed, created)
         if opened is not None and jobs:

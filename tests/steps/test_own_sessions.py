@@ -129,3 +129,14 @@ def test_a_write_that_sqlalchemy_does_not_see_fails_the_job_after_one_effect(que
         id = start(shop, flow)
         assert (statuses(shop.drain(lease=3)), charge.calls) == (["failed"], 1)
         assert "uncommitted write" in shop.failed.get(id).error_message
+
+
+def test_a_further_step_before_the_commit_is_warned_of(shop, engine, written, caplog):
+    def flow(context):
+        with sessionmaker(engine).begin() as db:
+            context.step("write", WRITES["unflushed"], db)
+            context.step("mail", str)
+
+    start(shop, flow)
+    assert (statuses(shop.drain(stopping=True)), written()) == (["done"], ["a"])
+    assert "goes on before the write of the step 'write' is committed" in caplog.text

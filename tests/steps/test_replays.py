@@ -7,6 +7,7 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import date
+from functools import partial
 from typing import Annotated
 from unittest.mock import Mock
 
@@ -32,6 +33,14 @@ class Login:
 
 
 RECEIPT = Receipt(day=date(2027, 1, 2))
+OUTSIDE = []
+
+
+class Refund(Receipt): ...
+
+
+def refund() -> Receipt:
+    return Refund(day=RECEIPT.day)
 
 
 @pytest.mark.parametrize("wrapper", [None, RuntimeError, Retry, Release])
@@ -150,6 +159,15 @@ def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_a
     [
         (lambda context, run, child: context.step(f"mail {run}", str), "is suspended without reaching the step 'mail 0'"),
         (lambda context, run, child: context.step("mail", str, [{"user": run}]), "passes other arguments to the step 'mail'"),
+        (lambda context, run, child: context.step("mail", lambda: run), "passes other arguments"),
+        (lambda context, run, child: context.step("mail", partial(abs, run)), "passes other arguments"),
+        (lambda context, run, child: context.step("mail", str, Receipt(day=date(2027, 1, 1 + run))), "passes other arguments"),
+        (lambda context, run, child: context.step("pay", lambda order: order.update(paid=True), {}), "lacks what the step 'pay'"),
+        (lambda context, run, child: context.step("note", [].append, 1), "lacks what the step 'note'"),
+        (lambda context, run, child: context.step("note", OUTSIDE.append, 1), None),
+        (lambda context, run, child: child.options(delay=60).enqueue_now(), "pushes child outside of a step"),
+        (lambda context, run, child: context.step("push", lambda: child.options(delay=60).enqueue_now().id), None),
+        (lambda context, run, child: context.step("refund", refund), "gets the Refund of the step 'refund' as its base class"),
         (lambda context, run, child: context.sleep(f"nap {run}", 60), "is suspended, and has left open the sleep 'nap 0'"),
         (lambda context, run, child: context.receive("answer", f"chat {run}"), "passes another key to the receive 'answer'"),
         (lambda context, run, child: context.join("mails", [child.bind()] * run), "passes 1 jobs to the join 'mails'"),
@@ -162,7 +180,7 @@ def test_other_differences_from_the_record_are_warned_of(shop, caplog, call, war
     shop.drain()
     shop.run_now(id)
     assert statuses(shop.drain()) == ["released"]
-    assert warning in caplog.text if warning else "differs between runs" not in caplog.text
+    assert warning in caplog.text if warning else caplog.text == ""
 
 
 @pytest.mark.parametrize(
@@ -199,3 +217,34 @@ def test_a_signal_takes_a_model_as_json(shop):
     id = start(shop, lambda context: context.wait_for("paid"), keep=60)
     shop.drain()
     assert shop.result(id) == {"day": "2027-01-02"}
+
+
+@pytest.mark.parametrize("is_step", [False, True])
+def test_a_clean_up_after_an_error_that_is_not_stored_is_warned_of(shop, caplog, is_step):
+    read = failing(1)
+
+    def flow(context):
+        try:
+            context.step("read", read) if is_step else read()
+        finally:
+            context.step("release", str)
+
+    start(shop, flow)
+    shop.drain()
+    assert ("has run the step 'release' because of a ConnectionError" in caplog.text) is not is_step
+
+
+def test_a_stored_error_keeps_its_lists(shop):
+    error, seen = OSError(), []
+    error.sent = ["ann", "bob"]
+    error.params = ["secret"]
+
+    def flow(context):
+        try:
+            context.step("send", Mock(side_effect=error))
+        except OSError as caught:
+            context.step("undo", seen.append, vars(caught))
+
+    start(shop, flow)
+    shop.drain(stopping=True)
+    assert seen == [{"sent": ["ann", "bob"]}]

@@ -23,7 +23,7 @@ from sqlalchemy import Connection
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import Discard, Fixed, JobContext, OptionError, Queue, Release, Sensitive, StepError
+from sqlqueue import Discard, Fixed, JobContext, OptionError, Queue, RegistrationError, Release, Sensitive, StepError
 from sqlqueue.testing import worker_dies
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import Trap, apply_and_lose, at_commit, statements_of
@@ -361,6 +361,8 @@ def test_names_match_exactly_in_any_script(shop):
         (lambda context: context.step("lambda", lambda: asyncio.sleep(0)), TypeError, "coroutine that is never run"),
         (lambda context: context.step("session", write, Session(), "a"), TypeError, "do not pass them"),
         (lambda context: context.step("no session", lambda session: None), TypeError, "annotate the first parameter"),
+        (lambda context: context.sleep(60), TypeError, "call it as sleep(name, duration)"),
+        (lambda context: context.step("pages", lambda: (yield)), RegistrationError, "return a list"),
         (lambda context: context.receive("message", 7), OptionError, "key must be"),
         (lambda context: context.retrying(max_attempts=0), OptionError, "max_attempts"),
         (lambda context: context.retrying(backoff=5), OptionError, "backoff"),
@@ -383,6 +385,7 @@ def test_a_misuse_is_named_and_can_be_neither_caught_nor_retried(shop, misuse, e
     ("misuse", "text"),
     [
         (lambda context: context.sleep("nap", 0), "sleep_async"),
+        (lambda context: context.receive_async("chat"), "receive_async(name, key, timeout=None)"),
         (lambda context: context.step_async("write", write, "a"), "AsyncSession"),
         (lambda context: context.step_async("outer", lambda: context.step_async("inner", str)), "'inner' began while"),
         (lambda context: asyncio.gather(*(context.step_async("twice", str) for _ in "ab")), "'twice' before"),

@@ -17,10 +17,11 @@ __all__ = ["session_watcher"]
 
 class SessionWatcher(Protocol):
     """
-    Is told of each session that begins a transaction or takes a connection.
+    Is told of each session that begins a transaction or takes a connection, and of each push.
     """
 
     def add(self, session: Session, connection: sa.Connection | None = None, /) -> None: ...
+    def note_push(self, name: str, /) -> None: ...
 
 
 session_watcher: ContextVar[SessionWatcher | None] = ContextVar("sqlqueue_session_watcher", default=None)

@@ -9,5 +9,5 @@ Runs the steps and waits of a handler.
     results.py        a step's result as JSON
     errors.py         which errors are stored, and when they end the job; stored_errors.py has their format
     uncommitted.py    steps that write in a transaction of the handler, which own_sessions.py finds
-    drift.py          warns when a run differs from the job's record
+    drift.py          warns when a run differs from the job's record; checksums.py compares arguments
 """

@@ -29,10 +29,11 @@ from ..handler_sessions import HandlerSession
 from ..run_writes import halt_as_stale
 from ..transactional import run_step_in_session
 from .branches import DatabaseTurns
-from .drift import checksum_of, warn_of_drift
+from .checksums import Inputs
+from .drift import warn, warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory
-from .results import StepResults
+from .results import StepResults, loses_subclass
 from .retries import StepRetries, failures_in
 from .stored_errors import restore_error, store_error
 from .uncommitted import UncommittedSteps
@@ -81,7 +82,7 @@ class StepCalls:
         """
         if step.state != WAITING:
             return self._replay(step, function)
-        step = self._begin(step, function)
+        step = self._begin(step)
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 self._retries.end_backoff(backoff)
@@ -95,7 +96,7 @@ class StepCalls:
     async def call_async(self, function: StepFunction, step: Step) -> Any:
         if step.state != WAITING:
             return self._replay(step, function)
-        step = self._begin(step, function)
+        step = self._begin(step)
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 await self._turns.in_thread(partial(self._retries.end_backoff, backoff))
@@ -107,9 +108,8 @@ class StepCalls:
         return self._deliver(step, function)
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
-        if step.checksum is not None and self._checksum(function) not in (None, step.checksum):
-            difference = f"passes other arguments to the step {step.name!r} than when it ran, and it does not run again"
-            warn_of_drift(self._run, difference)
+        if step.checksum is not None:
+            self._compare_inputs(step.name, Inputs(function), step.checksum)
         if step.state == FAILED:
             advice = (
                 f"this error of the step {step.name!r} is stored, because the handler went on after it: "
@@ -119,12 +119,20 @@ class StepCalls:
             raise self._errors.lasting(restore_error(str(step.error)), advice)
         return self._results.of_step(step, function.signature)
 
-    def _begin(self, step: Step, function: StepFunction) -> Step:
-        first_try = self._retries.backoff_of(step.name) or step
-        return step._replace(started_at=first_try.started_at, checksum=self._checksum(function))
+    def _compare_inputs(self, name: str, inputs: Inputs, stored: int) -> None:
+        if inputs.differ_from(stored):
+            difference = f"passes other arguments to the step {name!r} than when it ran, and it does not run again"
+            warn_of_drift(self._run, difference)
+        elif inputs.lack_changes_of(stored):
+            problem = f"lacks what the step {name!r} has changed in the handler's variables"
+            warn(self._run, f"{problem}, because only its result is stored: let it return the new value")
 
-    def _checksum(self, function: StepFunction) -> int | None:
-        return None if self._run.is_sensitive else checksum_of(function.args, function.kwargs)
+    def _begin(self, step: Step) -> Step:
+        """
+        A step that is being retried began with its first try.
+        """
+        backoff = self._retries.backoff_of(step.name)
+        return step if backoff is None else step._replace(started_at=backoff.started_at)
 
     def _deliver(self, step: Step, function: StepFunction) -> Any:
         result = self._results.of_step(step, function.signature)
@@ -174,13 +182,14 @@ class StepCalls:
     # --- one try
 
     def _try(self, step: Step, function: StepFunction) -> Step:
+        inputs = Inputs(function)
         token = current_step.set(function)
         try:
             if function.signature.session_type is not None:
-                return self._run_in_session(step, function, function)
+                return self._run_in_session(step, function, inputs, function)
             with self._uncommitted.watching(function) as owners:
                 value = function()
-            return self._uncommitted.record(self._finished(step, function, value), owners)
+            return self._uncommitted.record(self._finished(step, function, inputs, value), owners)
         finally:
             current_step.reset(token)
 
@@ -188,21 +197,22 @@ class StepCalls:
         def call_in_greenlet(session: object) -> Any:
             return await_only(function.call_async(session))
 
+        inputs = Inputs(function)
         token = current_step.set(function)
         try:
             if function.signature.session_type is not None:
                 async with self._turns.lock:
                     if self._run.halted_by is not None:
                         raise Halted
-                    return await greenlet_spawn(self._run_in_session, step, function, call_in_greenlet)
+                    return await greenlet_spawn(self._run_in_session, step, function, inputs, call_in_greenlet)
             with self._uncommitted.watching(function) as owners:
                 value = await function.call_async()
-            finished = self._finished(step, function, value)
+            finished = self._finished(step, function, inputs, value)
             return await self._turns.in_thread(partial(self._uncommitted.record, finished, owners))
         finally:
             current_step.reset(token)
 
-    def _finished(self, step: Step, function: StepFunction, value: object) -> Step:
+    def _finished(self, step: Step, function: StepFunction, inputs: Inputs, value: object) -> Step:
         try:
             raise_outcome(value)
         except TypeError:
@@ -212,11 +222,14 @@ class StepCalls:
         if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
             problem = f"the step {step.name!r} has left an enqueue() uncommitted"
             fail_job(self._run, NotTransactional(f"{problem}: commit it, or let the step take a Session"))
-        if step.checksum is not None and step.checksum != self._checksum(function):  # it changes its arguments
-            step = step._replace(checksum=None)
+        if not self._run.is_sensitive:
+            step = step._replace(checksum=inputs.checksum_after_call())
+        if loses_subclass(function.signature, value):
+            problem = f"gets the {type(value).__name__} of the step {step.name!r} as its base class"
+            warn(self._run, f"{problem}: name each class that it can return in its return annotation")
         return self._results.finished(step, function.signature, value)
 
-    def _run_in_session(self, step: Step, function: StepFunction, call: Callable[[Any], Any]) -> Step:
+    def _run_in_session(self, step: Step, function: StepFunction, inputs: Inputs, call: Callable[[Any], Any]) -> Step:
         """
         Commit the function's writes together with the record of its step.
         """
@@ -232,7 +245,7 @@ class StepCalls:
             sessions.handler = (self._database, session.argument, session.sync)
             run.transaction = _StepTransaction(run)
             is_own_error = True
-            finished = self._finished(step, function, call(session.argument))
+            finished = self._finished(step, function, inputs, call(session.argument))
             if run.is_halt_final:  # it may have swallowed the refusal of a commit, which has rolled it back
                 raise Halted
             if run.timed_out:

@@ -10,10 +10,12 @@ import shlex
 from collections.abc import Callable
 from contextlib import suppress
 
-from ..._jobs.outcomes import cause_of
+from ..._jobs.failure import chain
+from ..._jobs.outcomes import Discard, Fail, cause_of
 from ..._runs.halting import halt
 from ..._runs.handler_run import HandlerRun
 from ...errors import StepError
+from .drift import warn
 
 __all__ = ["StepErrors"]
 
@@ -36,6 +38,9 @@ class StepErrors:
         self._unraised: dict[str, Callable[[], object]] = {}
         self._raised: list[Callable[[], object]] = []
         self._lasting: list[tuple[BaseException, str]] = []
+        self._from_steps: list[BaseException] = []
+        self._clean_up: tuple[BaseException, str] | None = None
+        """The last error that did not come from a step, and a new step that began while it was being handled."""
 
     @property
     def has_caught(self) -> bool:
@@ -44,12 +49,34 @@ class StepErrors:
     def store_if_caught(self, name: str, store: Callable[[], object]) -> None:
         self._unraised[name] = store
 
-    def note_raised(self, name: str) -> None:
+    def note_raised(self, name: str, error: BaseException) -> None:
         """
         Note that the handler gets the error of this step now. It may have waited for other steps in flight.
         """
+        self._from_steps.append(error)
         if (store := self._unraised.pop(name, None)) is not None:
             self._raised.append(store)
+
+    def note_new_step(self, name: str, handled: BaseException) -> None:
+        """
+        Note that a step begins in the `except` or `finally` block of this error.
+        """
+        if not any(link is known for link in chain(handled) for known in reversed(self._from_steps)):
+            self._clean_up = (handled, name)
+
+    def warn_if_cleaned_up(self, error: BaseException) -> None:
+        """
+        Only the error of a step is stored. After any other, the next run may succeed although it was compensated for.
+        """
+        if self._clean_up is None or issubclass(type(error), Fail | Discard):
+            return
+        handled, name = self._clean_up
+        if any(link is handled for link in chain(error)):
+            warn(
+                self._run,
+                f"has run the step {name!r} because of a {type(handled).__name__} that no step has raised. Its next "
+                "run may go on as if that clean-up had not happened: move the code that raises into a step",
+            )
 
     def note_interruption(self, name: str) -> None:
         self.unstorable = StepError(
@@ -89,6 +116,8 @@ class StepErrors:
 
     def clear(self) -> None:
         self._lasting.clear()  # their tracebacks hold the handler's variables
+        self._from_steps.clear()
+        self._clean_up = None
 
     def _advice_for(self, error: BaseException, depth: int) -> str | None:
         for known, advice in self._lasting:

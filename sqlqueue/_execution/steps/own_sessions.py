@@ -92,6 +92,8 @@ class OwnSessions:
     """
 
     def __init__(self, test_connection: sa.Connection | None) -> None:
+        self.pushed_outside_steps: str | None = None
+        """The name of a job that the handler itself has pushed."""
         self._test_connection = test_connection
         self._origins: WeakKeyDictionary[Owner, _Origin] = WeakKeyDictionary()
         self._written: dict[StepFunction, dict[Owner, object]] = {}
@@ -108,6 +110,10 @@ class OwnSessions:
             origin.connections.add(connection)
             if self._written:
                 _listen_to(connection)
+
+    def note_push(self, name: str, /) -> None:
+        if current_step.get() is None:
+            self.pushed_outside_steps = name
 
     def find_connections(self, function: StepFunction | None) -> None:
         """

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from dataclasses import is_dataclass
 from typing import Any, NoReturn
 
 from ..._arguments.codec_choice import is_untyped
@@ -18,7 +19,7 @@ from ...errors import RegistrationError, SqlQueueError
 from .errors import StepErrors
 from .history import StepHistory
 
-__all__ = ["StepResults"]
+__all__ = ["StepResults", "loses_subclass"]
 
 
 class StepResults:
@@ -87,6 +88,11 @@ class StepResults:
             return _decode(text, signature)
         except SqlQueueError as error:
             self._history.fail(name, f"has a stored result that does not fit: {error}")
+
+
+def loses_subclass(signature: Signature, value: object) -> bool:
+    declared = signature.result_serializer().annotation
+    return declared in type(value).__mro__[1:-1] and (is_dataclass(declared) or hasattr(declared, "model_fields"))
 
 
 def _decode(text: str | None, signature: Signature | None) -> Any:

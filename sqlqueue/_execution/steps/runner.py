@@ -5,6 +5,7 @@ Takes each step or wait of a handler from its name to its result, and checks wha
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -24,7 +25,7 @@ from ..._steps.signals import USE_A_MAILBOX
 from ...errors import JobTimeout, StepError
 from .branches import Branches, DatabaseTurns
 from .calls import StepCalls
-from .drift import warn_of_drift, warn_of_leftovers
+from .drift import warn, warn_of_drift, warn_of_leftovers
 from .errors import StepErrors
 from .history import StepHistory
 from .own_sessions import OwnSessions
@@ -35,6 +36,7 @@ from .waits import Waits
 __all__ = ["RunSteps"]
 
 MAX_STEPS = 10_000  # each run reads them all
+USE_ANOTHER_NAME = "give each step its own, as in f'page {number}', or use context.retrying() to try one again"
 
 
 class RunSteps:
@@ -100,7 +102,7 @@ class RunSteps:
         """
         self._check_run()
         if name in self._reached:
-            remedy = USE_A_MAILBOX if kind is Kind.SIGNAL else "give each step its own, as in f'page {number}'"
+            remedy = USE_A_MAILBOX if kind is Kind.SIGNAL else USE_ANOTHER_NAME
             fail_job(self._run, StepError(f"this run has used the name {name!r} before: {remedy}"))
         if (outer := current_step.get()) is not None and outer.run is self._run:
             problem = f"the step {name!r} began while another was running around it"
@@ -110,6 +112,11 @@ class RunSteps:
             self._calls.check(name, function)
         if self._history.position(kind, name) is None:
             self._sessions.find_connections(function)
+            if function is not None and (handled := sys.exception()) is not None:
+                self._errors.note_new_step(name, handled)
+        if (pushed := self._sessions.pushed_outside_steps) is not None:
+            self._sessions.pushed_outside_steps = None
+            warn(self._run, f"pushes {pushed} outside of a step, so each of its runs does: move that into a step")
 
     def _check_run(self) -> None:
         if self._run.halted_by is not None:
@@ -130,9 +137,11 @@ class RunSteps:
             return work(self._step(kind, name))
         except StillWaiting as waiting:
             suspend(self._run, [waiting.wait])
+        except Exception as error:
+            self._errors.note_raised(name, error)
+            raise
         finally:
             self._in_thread.release()
-            self._errors.note_raised(name)
 
     async def _perform_async(
         self, kind: Kind, name: str, work: Callable[[Step], Awaitable[Any]], function: StepFunction | None
@@ -146,12 +155,12 @@ class RunSteps:
             try:
                 self._reach(kind, name, function)
                 return await self._take_turns(branches, number, kind, name, work)
-            except (Exception, Halted):
+            except (Exception, Halted) as error:
                 await branches.wait_to_raise(number)
                 if self._run.halted_by is not None:
                     branches.unwind()
                     raise Halted from None
-                self._errors.note_raised(name)
+                self._errors.note_raised(name, error)
                 raise
         except asyncio.CancelledError:
             is_replayed_step = branches.is_in_branch and self._history.position(Kind.STEP, name) is not None
@@ -250,6 +259,7 @@ class RunSteps:
             self._in_thread.release()  # a step in another thread has been recorded
         if error is not None and run.halted_by is None:
             self.advice = self._errors.advice_for(error)
+            self._errors.warn_if_cleaned_up(error)
         self._errors.clear()
         is_over = self._is_over(error)
         if is_over or type(run.halted_by) is Suspended:

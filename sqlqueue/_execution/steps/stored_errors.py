@@ -67,7 +67,7 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
             stored["members"] = [_stored(member, is_sensitive, depth - 1) for member in members]
         if not is_sensitive:
             found = vars(error) | {name: getattr(error, name) for name in OS_ERROR_FIELDS if isinstance(error, OSError)}
-            simple = [(name, value) for name, value in found.items() if _is_simple(value)]
+            simple = [(name, value) for name, value in found.items() if _is_simple(value) or _is_list(name, value)]
             stored["attributes"] = dict(simple[:MAX_VALUES])
             if len(error.args) <= MAX_VALUES and all(map(_is_simple, error.args)):
                 stored["args"] = error.args
@@ -76,6 +76,14 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
 
 def _is_simple(value: object) -> bool:
     return value is None or (type(value) in (bool, int, float, str) and len(str(value)) <= MAX_TEXT)
+
+
+def _is_list(name: str, value: Any) -> bool:
+    """
+    Whether an attribute is a short list of simple values. The `params` of SQLAlchemy's errors are never stored.
+    """
+    is_list = type(value) in (list, tuple) and name != "params" and all(map(_is_simple, value))
+    return is_list and len(str(value)) <= MAX_TEXT
 
 
 def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> BaseException:

@@ -10,11 +10,13 @@ from ..._jobs.steps import StepFunction
 from ..._runs.handler_run import HandlerRun
 from ..._steps.records import Step
 from ..run_writes import halt_if_stopping
+from .drift import warn
 from .history import StepHistory
 from .own_sessions import OpenWrite, Owner, OwnSessions
 
 __all__ = ["UncommittedSteps"]
 
+MAY_REPEAT = "so a crash would repeat that step: let its function take a Session as its first parameter"
 ROLLED_BACK = (
     "has written in a session of the application that was not committed, so it does not count as done: "
     "let its function take a Session as its first parameter, or commit before the next wait"
@@ -31,6 +33,7 @@ class UncommittedSteps:
         self._history = history
         self._sessions = sessions
         self._steps: dict[Step, list[OpenWrite]] = {}
+        self._has_warned = False
 
     def __bool__(self) -> bool:
         return bool(self._steps)
@@ -57,6 +60,9 @@ class UncommittedSteps:
         for step, writes in self._steps.items():
             if any(write.is_lost for write in writes):
                 self._history.fail(step.name, ROLLED_BACK)
+            if not self._has_warned:
+                self._has_warned = True
+                warn(self._run, f"goes on before the write of the step {step.name!r} is committed, {MAY_REPEAT}")
 
     def halt_if_stopping(self) -> None:
         if not self._steps:  # halting would roll them back

@@ -1,0 +1,116 @@
+"""
+A checksum of what a step is given, by which a replay notices that it is given something else.
+
+It has 16 bits, which is too short to give a value away.
+"""
+
+from __future__ import annotations
+
+import zlib
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from datetime import date, datetime
+from decimal import Decimal
+from functools import partial
+from itertools import islice
+from pathlib import PurePath
+from types import BuiltinMethodType, FunctionType
+from typing import Any
+from uuid import UUID
+
+import sqlalchemy as sa
+
+from ..._arguments.annotations import is_row
+from ..._jobs.context import JobContext
+from ..._jobs.steps import StepFunction
+
+__all__ = ["Inputs"]
+
+SCALARS = frozenset((str, int, bool, float, type(None), UUID, Decimal, date, datetime))
+CONTAINERS = (list, dict, set)
+MAX_ITEMS = 20
+MAX_LEVELS = 3
+MAX_TEXT = 200
+RANGE = 65_536
+"""A stored checksum above this says that the step has changed its inputs."""
+
+
+class Inputs:
+    """
+    The arguments of a step and the variables that its function has captured, as they are before its call.
+    """
+
+    def __init__(self, step: StepFunction) -> None:
+        self._function = step.function
+        self._arguments = [*step.args, *step.kwargs.values()]
+        if type(self._function) is partial:
+            self._arguments += [*self._function.args, *self._function.keywords.values()]
+        captured = _captured_by(self._function)
+        self._state = _checksum([*self._arguments, *captured])
+        self._identity = self._state
+        if captured:
+            # A lambda's variables are its arguments. But a step may well read a captured container that others change.
+            is_lambda = self._function.__name__ == "<lambda>"
+            self._identity = _checksum([*self._arguments, *map(_key_of, captured if is_lambda else ())])
+
+    def checksum_after_call(self) -> int | None:
+        if self._state is not None and self._state != _checksum([*self._arguments, *_captured_by(self._function)]):
+            return RANGE + self._state
+        return self._identity
+
+    def differ_from(self, stored: int) -> bool:
+        return stored <= RANGE and self._identity not in (None, stored)
+
+    def lack_changes_of(self, stored: int) -> bool:
+        """
+        Whether the step has changed its inputs when it ran, and they are back at what they were before that.
+        """
+        return self._state == stored - RANGE
+
+
+def _captured_by(function: Any) -> list[Any]:
+    if type(function) is BuiltinMethodType and type(function.__self__) in CONTAINERS:
+        return [function.__self__]
+    if type(function) is not FunctionType:
+        return []
+    values = list(function.__defaults__ or ())
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # not assigned yet
+            values.append(cell.cell_contents)
+    return values
+
+
+def _key_of(value: Any) -> Any:
+    if type(value) is dict:
+        return value.get("id")
+    return None if type(value) in CONTAINERS else value
+
+
+def _checksum(values: list[Any]) -> int | None:
+    try:
+        return 1 + zlib.crc32(_outline(values, MAX_LEVELS).encode(errors="replace")) % RANGE if values else None
+    except Exception:  # an object of the application may raise anything, and this is only for a warning
+        return None
+
+
+def _outline(value: Any, levels: int) -> str:
+    kind = type(value)
+    if kind in SCALARS or issubclass(kind, PurePath):
+        return str(value)[:MAX_TEXT]
+    if kind is set:  # its order differs between processes
+        return str(len(value))
+    parts = _parts_of(value) if levels else ()
+    return f"{len(parts)}[{','.join([_outline(part, levels - 1) for part in islice(parts, MAX_ITEMS)])}]"
+
+
+def _parts_of(value: Any) -> Any:
+    kind = type(value)
+    if issubclass(kind, list | tuple | sa.Row):
+        return value
+    if kind is dict:
+        return value.values()
+    if is_row(kind):
+        return sa.inspect(value).identity or ()
+    if is_dataclass(kind) and kind is not JobContext:
+        return [getattr(value, field.name) for field in fields(kind)]
+    return vars(value).values() if hasattr(kind, "model_fields") else ()
