@@ -1293,7 +1293,7 @@ class Queue(QueueNames):
         """
         return self._controls.paused()
 
-    def cancel(self, id: int) -> bool:
+    def cancel(self, id: int, *, children: bool = False) -> bool:
         """
         Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is
         none with this id.
@@ -1302,16 +1302,20 @@ class Queue(QueueNames):
         cancelled. A plain handler keeps running until it checks, and its outcome is not written. An isolated job is
         killed.
 
+        Args:
+            children: also cancel the children of its joins, at any depth, even if the job has already failed or was
+                cancelled. The result then says whether any job was cancelled.
+
         Raises:
             LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.
         """
-        return self._controls.cancel(id)
+        return self._controls.cancel_tree(id) if children else self._controls.cancel(id)
 
-    async def cancel_async(self, id: int) -> bool:
+    async def cancel_async(self, id: int, *, children: bool = False) -> bool:
         """
         `cancel` without blocking the event loop.
         """
-        return await asyncio.to_thread(self.cancel, id)
+        return await asyncio.to_thread(self.cancel, id, children=children)
 
     def run_now(self, id: int) -> bool:
         """

@@ -18,8 +18,9 @@ from .._driver.states import has_lease
 from .._driver.wait import make_due
 from .._jobs.options import check_id, check_queue_name
 from .._jobs.registry import Registry
-from .._lifecycle.cancelling import cancel_job, clear_jobs
+from .._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
 from .._lifecycle.transition import FollowUp, Transition
+from .tree_cancellation import TreeCancellation
 
 __all__ = ["Controls"]
 
@@ -59,6 +60,16 @@ class Controls:
         Move a job that waits or runs to the failed table. Returns False if there is none.
         """
         return self._transition(partial(cancel_job, id=check_id(id)))
+
+    def cancel_tree(self, id: int) -> bool:
+        """
+        Cancel a job and all jobs below its joins. Returns False if none of them is queued.
+        """
+
+        def cancel(ids: Sequence[int]) -> Cancelled:
+            return self._transition(partial(cancel_jobs, ids=ids))
+
+        return TreeCancellation(self._database, check_id(id), cancel).run() > 0
 
     def clear(self, queue: str) -> int:
         """

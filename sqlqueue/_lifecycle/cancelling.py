@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
@@ -28,7 +28,16 @@ from ..errors import ArgumentError, LockTimeout
 from .notices import NOTICE_NAMES
 from .transition import Transition
 
-__all__ = ["cancel_job", "clear_jobs", "ending_of", "reading"]
+__all__ = ["Cancelled", "cancel_job", "cancel_jobs", "clear_jobs", "ending_of", "reading"]
+
+
+class Cancelled(NamedTuple):
+    """
+    How many jobs were cancelled, and why others were not.
+    """
+
+    jobs: int
+    refusals: Sequence[LockTimeout]
 
 
 def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: str | None = None) -> Ending:
@@ -83,6 +92,20 @@ def cancel_job(transition: Transition, id: int) -> bool:
         if row.available_at > row.now:
             start_hold(connection, tables, (id, row.token), (row.available_at - row.now).total_seconds())
     return True
+
+
+def cancel_jobs(transition: Transition, ids: Sequence[int]) -> Cancelled:
+    """
+    Cancel those of the jobs that no transaction holds.
+    """
+    count = 0
+    refusals = []
+    for id in ids:
+        try:
+            count += cancel_job(transition, id)
+        except LockTimeout as error:
+            refusals.append(error)
+    return Cancelled(count, refusals)
 
 
 def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
