@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import builtins
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any, TypedDict, Unpack
@@ -71,7 +71,8 @@ class FailedJobs:
     one or several.
     """
 
-    def __init__(self, database: QueueDatabase) -> None:
+    def __init__(self, database: QueueDatabase, warn: Callable[[str], None] | None = None) -> None:
+        self._warn = warn or partial(log.warning, "%s")
         self._database = database
         self._tables = database.tables
 
@@ -178,7 +179,7 @@ class FailedJobs:
 
         replayed, count = self._database.write(write)
         if replayed and count:
-            log.warning("%s", describe_replay(replayed, self._database.shard))
+            self._warn(describe_replay(replayed, self._database.shard))
         return count
 
     def _rewind(self, ids: Sequence[int], name: str, *, skip_cancelled: bool) -> int:

@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from datetime import timedelta
@@ -16,9 +17,10 @@ import click
 from .._admin.failed_jobs import FailedJobs
 from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
+from .._queue import parts_of
 from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
-from .app import Decorator, Failure, WrongUsage, open_queue, takes_database, with_options
+from .app import Decorator, Failure, WrongUsage, open_queue, takes_database, tell, with_options
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     add_to_total,
@@ -34,6 +36,7 @@ from .output import (
     table,
     terminal_width,
 )
+from .rewind import retry_from_step
 
 
 @click.group()
@@ -179,6 +182,8 @@ def show(id: int, with_arguments: bool) -> None:
 @click.option("--all", "everything", is_flag=True, help="All failed jobs.")
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
 @click.option("--skip-cancelled", is_flag=True, help="Do not retry cancelled jobs.")
+@click.option("--from-step", metavar="NAME", help="Forget this step of one job, and all that began later. Asks first.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @takes_dry_run
 @takes_database
 def retry(
@@ -189,6 +194,8 @@ def retry(
     dry_run: bool,
     *,
     skip_cancelled: bool = False,
+    from_step: str | None = None,
+    yes: bool = False,
     **filters: Any,
 ) -> None:
     """
@@ -197,8 +204,11 @@ def retry(
     They start again with their first attempt, and keep their ids. Cancelled jobs count as failed.
     """
     ids = (*ids, *more_ids)
+    if from_step is not None and (len(set(ids)) != 1 or everything or _has_filters(filters)):
+        raise WrongUsage("--from-step is about one job: give exactly one --id, and neither filters nor --all")
     _check_selection(ids, filters, everything)
-    failures = open_queue().failed
+    database = parts_of(open_queue()).database
+    failures = FailedJobs(database, warn=lambda text: tell(logging.WARNING, printable(text)))
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -207,7 +217,9 @@ def retry(
         may_match = filters["reason"] in (None, Reason.CANCELLED)
         cancelled = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0
         wanted = []
-    if dry_run:
+    if from_step is not None and wanted:
+        retry_from_step(database, wanted[0], from_step, yes=yes, dry_run=dry_run)
+    elif dry_run:
         count = _count(failures, ids, filters)
         _print_count(count - cancelled if skip_cancelled else count, "would be put back")
     elif wanted or not ids:
@@ -262,9 +274,12 @@ def _count(failures: FailedJobs, ids: Sequence[int], filters: dict[str, Any]) ->
     return sum(failures.get(id) is not None for id in set(ids)) if ids else failures.count(**filters)
 
 
+def _has_filters(filters: dict[str, Any]) -> bool:
+    return any(value is not None for value in filters.values())
+
+
 def _check_selection(ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
-    has_filters = any(value is not None for value in filters.values())
-    if sum([bool(ids), has_filters, everything]) != 1:
+    if sum([bool(ids), _has_filters(filters), everything]) != 1:
         raise WrongUsage("select jobs in exactly one way: --id, filters such as --queue, --name and --before, or --all")
 
 

@@ -30,6 +30,7 @@ from .._admin.search_terms import parse_search
 from .._admin.states import QUEUED, STATE_FILTERS, STATES
 from .._arguments.serialization import from_json
 from .._queue import Queue, parts_of
+from .._steps.descendants import queued_descendants
 from ..errors import ArgumentError, UnknownJob
 from ._types import DURATION, QUEUE, TIMESTAMP, choice
 from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, user_code
@@ -40,6 +41,7 @@ from .output import (
     add_to_total,
     describe_progress,
     format_time,
+    plural,
     print_fields,
     print_json,
     print_lines,
@@ -265,14 +267,29 @@ def show_keys(queue: str | None, limit: int, as_json: bool) -> None:
 
 @jobs.command("cancel")
 @click.argument("ids", type=JOB_ID, nargs=-1, required=True, metavar="ID…")
+@click.option("--children", is_flag=True, help="Also cancel the children of their joins, at any depth.")
 @takes_database
-def cancel_jobs(ids: Sequence[int]) -> None:
+def cancel_jobs(ids: Sequence[int], *, children: bool = False) -> None:
     """
     Move queued jobs, even running ones, to the failed table.
 
     A running handler is notified within two seconds.
     """
-    change_each(ids, open_queue().cancel, "cancelled", "no queued job has the id")
+    queue = open_queue()
+    database = parts_of(queue).database
+    hints: list[str] = []
+
+    def cancel(id: int) -> bool:
+        is_cancelled = queue.cancel(id, children=children)
+        if not children and (left := database.read(partial(queued_descendants, tables=database.tables, job_id=id))):
+            unfinished = plural(len(left), "unfinished child job")
+            hints.append(f"job {id} has {unfinished}: to cancel the whole tree, add --children")
+        return is_cancelled
+
+    try:
+        change_each(ids, cancel, "cancelled with all children" if children else "cancelled", "no queued job has the id")
+    finally:
+        print_lines(hints)
 
 
 @jobs.command("run")

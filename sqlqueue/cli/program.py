@@ -34,6 +34,7 @@ COMMANDS = {
     "jobs": ("jobs", "Find jobs, see what happened to them, cancel them or run them now."),
     "migrate": ("migrate", "Create, upgrade or repair the tables without Alembic."),
     "pause": ("controls", "Pause queues, so that no worker claims their jobs."),
+    "post": ("signals", "Add a value to a mailbox."),
     "push": ("jobs", "Push one job."),
     "reencrypt": (
         "reencrypt",
@@ -43,7 +44,7 @@ COMMANDS = {
     "resume": ("controls", "Resume paused queues."),
     "schedules": ("schedules", "List, pause, resume, run and forget schedules."),
     "signal": ("signals", "Send a signal to the job that waits for a key."),
-    "signals": ("signals", "List the signals that no job has taken, the oldest first."),
+    "signals": ("signals", "List the signals and posted values that no job has taken, the oldest first."),
     "status": ("status", "Count the jobs of each queue, and the failed jobs."),
     "web": ("web", "Serve the dashboard."),
     "work": ("work", "Run jobs until stopped."),

@@ -1,5 +1,5 @@
 """
-`sqlqueue signal` and `sqlqueue signals`: send a signal, and list those that no job has taken.
+`sqlqueue signal`, `post` and `signals`: send a signal or a value for a mailbox, and list those that no job has taken.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from .job_options import LIMIT, takes_json
 from .output import format_time, print_json, print_table
 
 REFUSALS = {
-    "duplicate": "this key already has a signal, whose value is kept",
-    "late": "the wait for this key has timed out",
+    "duplicate": "this key already has a signal, whose value is kept; to send several values",
+    "late": "the wait for this key has timed out; to keep a key open after a timeout",
 }
 
 
@@ -37,8 +37,25 @@ def signal(key: str, value: str | None, expire_after: float) -> None:
     database = parts_of(queue).database
     answer = database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
     if answer != "accepted":
-        raise Failure(f"{answer}: {REFUSALS[answer]}")
+        raise Failure(f"{answer}: {REFUSALS[answer]}, use «sqlqueue post» and context.receive()")
     click.echo(answer)
+
+
+@click.command()
+@click.argument("key")
+@click.argument("value", required=False)
+@click.option("--expire-after", type=DURATION, default="30d", show_default=True, help="Keep the value for this time.")
+@takes_database
+def post(key: str, value: str | None, expire_after: float) -> None:
+    """
+    Add a value to a mailbox.
+
+    VALUE is read as JSON, or else taken as a string. A job takes it with context.receive().
+    """
+    queue = open_queue(shards="one")
+    parsed = _json_or_text(value)
+    parts_of(queue).database.write(lambda connection: queue.post(connection, key, parsed, expire_after=expire_after))
+    click.echo("posted")
 
 
 def _json_or_text(value: str | None) -> object:
@@ -54,16 +71,16 @@ def _json_or_text(value: str | None) -> object:
 @takes_database
 def signals(limit: int, as_json: bool) -> None:
     """
-    List the signals that no job has taken, the oldest first.
+    List the signals and posted values that no job has taken, the oldest first.
     """
     found = open_queue().untaken_signals(limit + 1)
     if as_json:
         print_json([asdict(signal) for signal in found[:limit]])
         return
     rows = [
-        (format_time(signal.sent_at), format_time(signal.expires_at), signal.job or "-", signal.key)
+        (format_time(signal.sent_at), format_time(signal.expires_at), signal.kind, signal.job or "-", signal.key)
         for signal in found[:limit]
     ]
-    print_table(("sent at", "expires at", "job", "key"), rows, "no untaken signals", numbers=[2])
+    print_table(("sent at", "expires at", "kind", "job", "key"), rows, "no untaken signals", numbers=[3])
     if len(found) > limit:
         click.echo("there are more: raise --limit")

@@ -21,6 +21,12 @@ def _cancel_job(queue: Queue, path: Mapping[str, Any]) -> str:
     return f"job {id} cancelled" if queue.cancel(id) else f"job {id} has already ended"
 
 
+def _cancel_tree(queue: Queue, path: Mapping[str, Any]) -> str:
+    id = path["id"]
+    outcome = "cancelled" if queue.cancel(id, children=True) else "have already ended"
+    return f"job {id} and its children {outcome}"
+
+
 def _delete_job(queue: Queue, path: Mapping[str, Any]) -> str:
     id = path["id"]
     queue.cancel(id)
@@ -49,6 +55,7 @@ def _resume_queue(queue: Queue, path: Mapping[str, Any]) -> str:
 
 CHANGES: Mapping[str, Change] = {
     "/jobs/{id:int}/cancel": _cancel_job,
+    "/jobs/{id:int}/cancel-tree": _cancel_tree,
     "/jobs/{id:int}/delete": _delete_job,
     "/jobs/{id:int}/run": _run_job,
     "/batches/{id:int}/cancel": _cancel_batch,

@@ -12,12 +12,14 @@ import sqlalchemy as sa
 
 from .._admin.display import timeline
 from .._admin.failed_queries import group_failed
-from .._admin.records import record_of, select_records
+from .._admin.records import JobRecord, record_of, select_records
 from .._admin.search import MAX_ID, JobFilter
 from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
+from .._admin.stored_errors import describe_replay, find_stored_errors
 from .._database.schema import Tables
 from .._jobs.failure import Reason
 from .._jobs.parsing import parse_timestamp
+from .._steps.descendants import queued_descendants
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 
 __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
@@ -137,9 +139,31 @@ def job_page(view: View) -> Rendering:
         "moment": view.parts.database.now(),
         "failure": view.queue.failed.get(id) if job.state == "failed" else None,
         "steps": list(timeline(job)),
+        "replay": _replay_hint(view, job),
+        "may_have_children": _may_have_children(view, job),
         "result": result,
         "result_error": result_error,
     }
+
+
+def _replay_hint(view: View, job: JobRecord) -> str | None:
+    if job.state != "failed" or not job.steps:
+        return None
+    database = view.parts.database
+    found = view.read(partial(find_stored_errors, where=[database.tables.failed.c.id == job.id]))
+    return describe_replay(found, database.shard) if found else None
+
+
+def _may_have_children(view: View, job: JobRecord) -> bool:
+    """
+    Whether jobs below this one may be unfinished. The search is too slow for the page of a queued job, which reloads.
+    """
+    has_joins = any(step.batch is not None for step in job.steps)
+    if not has_joins or job.state in QUEUED:
+        return has_joins
+    search = partial(queued_descendants, job_id=job.id)
+    found = view.attempt("the search for unfinished children", lambda: view.read(search))
+    return found is None or bool(found)
 
 
 def _given(view: View) -> dict[str, str]:
