@@ -67,6 +67,8 @@ def store_schedules(queue, session, job, ids):
 
 def signal(queue, session, job, ids):
     assert [queue.signal(session, key) for key in ("new", "new", "awaited", "expired")] == ["accepted", "duplicate", "accepted", "accepted"]
+    for key in ("new mailbox", "new mailbox", "awaited mailbox"):
+        queue.post(session, key, 1)
 
 
 def read_results(queue, session, job, ids):
@@ -98,6 +100,8 @@ def write(queue, session, job, ids):
     growing = batch([grow.bind()]).enqueue_now().id
     queue.batches.cancel(ids.batch), work_off(queue), queue.drain(), queue.batches.forget(ids.batch)
     assert queue.batches.get(growing).total == 2
+    receiver = queue.find(name="receive")[0].id
+    queue.cancel(receiver, children=True), queue.failed.retry(id=receiver, from_step="first")
     queue.failed.forget(all=True), queue.clear("default"), queue.restart_workers()
 
 
@@ -128,6 +132,7 @@ def ids(engine, queue):
         with queue.begin() as session:
             queue.signal(session, "expired", expire_after=1)
         wait.enqueue_now("expired", 0), wait.enqueue_now("awaited", 3600)
+        queue.job(name="receive", queue="waits")(lambda: current_job().receive("first", "awaited mailbox")).enqueue_now()
         queue.drain()
         Clock(queue).advance(2)
         ids.waiting, ids.blocked = (job.options(ordered_by="line").enqueue_now().id for _ in range(2))
