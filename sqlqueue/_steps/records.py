@@ -39,7 +39,9 @@ __all__ = [
     "insert_finished_step",
     "insert_step",
     "load_steps",
+    "read_time",
     "replace_step",
+    "set_start",
     "split_name",
     "without_jobs",
 ]
@@ -97,8 +99,12 @@ def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[
     The steps of a job in the order of their ends, without the children of its joins. Also returns the current time.
     """
     rows = connection.execute(_loading(tables), {"job": job_id}).all()
-    time: datetime = rows[0].now if rows else connection.execute(sa.select(now())).scalar_one()
+    time: datetime = rows[0].now if rows else read_time(connection, tables)
     return [_step_of(row) for row in sorted(rows, key=lambda row: (row.ended_at or time, row.id))], time
+
+
+def read_time(connection: sa.Connection, tables: Tables) -> datetime:
+    return connection.execute(sa.select(now())).scalar_one()
 
 
 def _step_of(row: sa.Row[Any]) -> Step:
@@ -209,6 +215,11 @@ def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:
     """
     values = {"row": step.id, "state": step.state, "result": step.result, "error": step.error}
     connection.execute(_ending(tables), values)
+    return step
+
+
+def set_start(connection: sa.Connection, tables: Tables, step: Step) -> Step:
+    connection.execute(sa.update(tables.steps).where(tables.steps.c.id == step.id).values(started_at=step.started_at))
     return step
 
 

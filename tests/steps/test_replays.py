@@ -4,9 +4,10 @@ A run that cannot follow its job's record says so.
 
 from __future__ import annotations
 
+import time
 from contextlib import ExitStack
 from dataclasses import dataclass
-from datetime import date
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from typing import Annotated
 from unittest.mock import Mock
@@ -17,7 +18,7 @@ from pydantic import BaseModel
 from sqlqueue import ArgumentError, Fail, Release, Retry, Sensitive
 from tests.support.encryption import dump
 from tests.support.internals import own_database
-from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, lose
+from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, listening, lose
 from tests.support.steps import failing, send, start, start_async, statuses
 
 pytestmark = pytest.mark.any_database
@@ -248,3 +249,31 @@ def test_a_stored_error_keeps_its_lists(shop):
     start(shop, flow)
     shop.drain(stopping=True)
     assert seen == [{"sent": ["ann", "bob"]}]
+
+
+def test_a_retry_from_a_final_timeout_repeats_no_step_before_it(shop):
+    charge = failing(0)
+    id = start(shop, lambda context: (context.step("charge", charge), context.wait_for("paid", timeout=0)))
+    shop.drain()
+    for name in ("charge", "paid"):
+        assert shop.failed.retry(id=id, from_step=name) == 1
+        shop.drain()
+    assert charge.calls == 2
+
+
+@pytest.mark.integration
+def test_slow_answers_do_not_shorten_a_wait(shop):
+    answered = []
+
+    def stall(connection, cursor, statement, *rest):
+        if statement.startswith("SELECT") and "sqlqueue_jobs" not in statement:
+            time.sleep(0.3)
+            answered.append(datetime.now(UTC))
+
+    def flow(context):
+        with listening(own_database(shop).engine, "after_cursor_execute", stall):
+            context.sleep("nap", 60)
+
+    id = start(shop, flow)
+    shop.drain()
+    assert shop.lookup(id).steps[0].due_at > answered[-1] + timedelta(seconds=59.9)

@@ -103,7 +103,8 @@ class StepErrors:
         return error
 
     def rewind_command(self, name: str) -> str:
-        return f"«sqlqueue failed retry --id {self._run.delivery.id} --from-step {shlex.quote(name)}»"
+        shard = "" if self._run.host.shard is None else f" --shard {shlex.quote(self._run.host.shard)}"
+        return f"«sqlqueue failed retry{shard} --id {self._run.delivery.id} --from-step {shlex.quote(name)}»"
 
     def advice_for(self, error: BaseException) -> str | None:
         """

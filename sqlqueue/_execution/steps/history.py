@@ -36,7 +36,9 @@ from ..._steps.records import (
     insert_finished_step,
     insert_step,
     load_steps,
+    read_time,
     replace_step,
+    set_start,
 )
 from ..._steps.signals import KeyIsLocked
 from ...errors import StaleDelivery, StepError
@@ -47,6 +49,8 @@ __all__ = ["Operation", "StepFailed", "StepHistory"]
 T = TypeVar("T")
 Operation = Callable[[sa.Connection, Tables], T]
 
+MAX_CLOCK_ERROR = 0.05
+"""Seconds that reading the database's clock may take without being repeated."""
 RECORD_PAUSE = 0.2
 """Seconds between the tries to record a step while the database is away."""
 
@@ -75,6 +79,9 @@ class StepHistory:
         self._loaded_at = datetime.now(UTC)
         """By the database's clock, if there is one."""
         self._clock_at_load = run.delivery.clock()
+        self._lag = 0.0
+        """By how much a slow answer may have outdated that time. It is added, so that no wait is stored too short."""
+        self._last_reached = datetime.min.replace(tzinfo=UTC)
         self._last_start = datetime.min.replace(tzinfo=UTC)
         self._has_combined_write = False
         """One statement can store a step and update the job."""
@@ -106,9 +113,24 @@ class StepHistory:
         return self._positions.get((kind, name))
 
     def database_time(self) -> datetime:
-        return self._loaded_at + timedelta(seconds=self._run.delivery.clock() - self._clock_at_load)
+        return self._loaded_at + timedelta(seconds=self._run.delivery.clock() - self._clock_at_load + self._lag)
 
-    def new_step(self, kind: Kind, name: str) -> Step:
+    def reach(self, kind: Kind, name: str) -> Step:
+        """
+        The stored step of this name, or a new one.
+        """
+        step = self.stored.get((kind, name)) or self._new_step(kind, name)
+        self._last_reached = max(self._last_reached, step.started_at)
+        return step
+
+    def keep_in_order(self, step: Step) -> None:
+        """
+        Move a wait that has outlasted a retry from an earlier step behind the steps that have run again.
+        """
+        if step.started_at < self._last_reached:
+            self.write(partial(set_start, step=step._replace(started_at=self._last_reached + timedelta.resolution)))
+
+    def _new_step(self, kind: Kind, name: str) -> Step:
         """
         A step that begins now, and after all others of the job.
         """
@@ -270,8 +292,13 @@ class StepHistory:
                 return steps, False, False, now
             return [], *find_namesakes(connection, tables, delivery.id)
 
+        asked_at = delivery.clock()
         steps, has_failed_twin, has_leftovers, self._loaded_at = self.read(load, autocommit=True)
+        if delivery.clock() - asked_at > MAX_CLOCK_ERROR:
+            asked_at = delivery.clock()
+            self._loaded_at = self.read(read_time, autocommit=True)
         self._clock_at_load = delivery.clock()
+        self._lag = max(self._clock_at_load - asked_at - MAX_CLOCK_ERROR, 0.0)
         if has_failed_twin:  # in the failed table this job gets a new id
             problem = "a failed job has the same id, so their steps would be mixed up: retry this job"
             fail_job(self._run, StepFailed(problem))

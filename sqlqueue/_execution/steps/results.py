@@ -54,6 +54,7 @@ class StepResults:
                 problem = str(error)
         if signature.session_type is not None:
             self._history.fail(step.name, f"has a result that cannot be stored: {problem}")
+        problem = problem.removeprefix("it cannot be encoded: ").partition(": annotate")[0]  # the remedy differs here
         details = {"annotation": repr(signature.result_serializer().annotation), "problem": problem}
         return step._replace(state=UNTYPED, result=_by_its_own_type(value), error=json.dumps(details))
 

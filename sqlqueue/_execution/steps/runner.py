@@ -134,7 +134,7 @@ class RunSteps:
             if self._history.position(kind, name) is None:
                 self._check_new_work(name)
                 self._store_earlier_work()
-            return work(self._step(kind, name))
+            return work(self._history.reach(kind, name))
         except StillWaiting as waiting:
             suspend(self._run, [waiting.wait])
         except Exception as error:
@@ -183,7 +183,7 @@ class RunSteps:
             await branches.holding(self._load())
         if (position := self._history.position(kind, name)) is not None:
             await branches.wait_to_replay(position)
-            return await branches.holding(work(self._step(kind, name)))
+            return await branches.holding(work(self._history.reach(kind, name)))
         while True:
             await branches.wait_to_start(number)
             if self._in_thread.locked():
@@ -191,7 +191,7 @@ class RunSteps:
             self._check_run()
             self._check_new_work(name)
             try:
-                return await branches.fly(new_work(self._step(kind, name)))
+                return await branches.fly(new_work(self._history.reach(kind, name)))
             except StillWaiting as waiting:
                 await branches.park(number, waiting.wait)
 
@@ -200,9 +200,6 @@ class RunSteps:
             if not self._history.is_loaded:
                 self._check_run()
                 await self._run.in_thread(self._history.load)
-
-    def _step(self, kind: Kind, name: str) -> Step:
-        return self._history.stored.get((kind, name)) or self._history.new_step(kind, name)
 
     def _check_new_work(self, name: str) -> None:
         if self._run.held.lost:

@@ -81,6 +81,8 @@ class Waits:
             step = self._store(request, step._replace(due_at=self._due_at(request, step), mailbox=request.mailbox))
         elif step.mailbox != request.mailbox:
             warn_of_drift(self._run, f"passes another key to the receive {step.name!r}, which keeps its first one")
+        if (step.kind, step.state) == (Kind.SIGNAL, TIMED_OUT):
+            self._history.keep_in_order(step)
         result = self._result(request, step)
         if not is_replay and type(result) is not JoinFailed:  # which is not stored yet
             self._uncommitted.halt_if_stopping()
