@@ -15,8 +15,9 @@ import sqlalchemy as sa
 from tests.chaos.checker import Violation
 from tests.chaos.trip_clients import CLIENTS
 from tests.chaos.trips import BACKOFF, TRIES, actions, is_declined, ledger, read_notes, tables
+from tests.support.internals import MAX_CLOCK_ERROR
 
-RESOLUTION = 0.01
+TOLERANCE = MAX_CLOCK_ERROR + 0.01
 RECEIVED = ("first", "next", "rest")
 """How the ledger's entries with values begin."""
 
@@ -67,7 +68,7 @@ class Trip:
             known = [failure for failure in counted if self._knows_of(call, failure)]
             if len(known) >= TRIES:
                 yield f"the charge was tried again after {len(known)} failures: {call}"
-            if known and call.at < known[-1].at + BACKOFF - RESOLUTION:
+            if known and call.at < known[-1].at + BACKOFF - TOLERANCE:
                 yield f"the charge was tried {call.at - known[-1].at:.3f} s after a failure: {call}"
 
     def _repeats(self) -> Iterator[str]:

@@ -78,6 +78,7 @@ from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.run_writes import update_own_row
+from sqlqueue._execution.steps.history import MAX_CLOCK_ERROR
 from sqlqueue._execution.steps.suspending import suspend
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
@@ -153,6 +154,7 @@ __all__ = [
     "LAST_ERROR_LENGTH",
     "LOCK_WAIT",
     "LONGEST_AGO",
+    "MAX_CLOCK_ERROR",
     "MAX_THREADS",
     "MESSAGE_LENGTH",
     "OFFLINE_URLS",

@@ -7,7 +7,9 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from tests.model.simulation.commits import RESOLUTION
 from tests.model.simulation.steps.flows import Call, Flow, Step
+from tests.support.internals import MAX_CLOCK_ERROR
 
 if TYPE_CHECKING:
     from tests.model.simulation.steps.world import FlowWorld
@@ -31,7 +33,7 @@ def check_try(world: FlowWorld, step: Step, failures: list[Call]) -> None:
         return
     assert len(failures) < step.tries, f"D1 {step} is tried again after its last try: {failures}"
     early = failures[-1].ended + step.backoff - world.scheduler.now
-    assert early <= world.slack, f"I4 {step} is tried {early:.3f} s before its backoff ends"
+    assert early <= MAX_CLOCK_ERROR + RESOLUTION, f"I4 {step} is tried {early:.3f} s before its backoff ends"
     world.history.reached["try after a backoff"] += step.backoff > 0
     world.history.reached["try after a death"] += failures[-1].worker.was_killed
 

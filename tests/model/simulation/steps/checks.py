@@ -105,7 +105,7 @@ def _check_steps(world: FlowWorld, rows: list[Any], flows: list[Flow]) -> None:
             row = stored.get((step.name, False))
             backoff = stored.get((step.name, True))
             calls.check_count(world, flow, step, backoff)
-            assert step.stored is None or _is_same(world, step.stored, row), f"D1 {step} had ended as {step.stored}, and now is {row}"
+            assert step.stored is None or _is_same(world, step, row), f"D1 {step} had ended as {step.stored}, and now is {row}"
             if (row or backoff) and not flow.has_steps:
                 flow.has_steps = True
                 _check_order(flow, flows)
@@ -122,11 +122,13 @@ def name_of(row: Any) -> str:
     return row.name.partition("\\t")[0]
 
 
-def _is_same(world: FlowWorld, before: Any, row: Any) -> bool:
-    if row is None or row == before:
+def _is_same(world: FlowWorld, step: Step, row: Any) -> bool:
+    if row is None or row == step.stored:
         return row is not None
+    changed = {name for name in row._fields if getattr(row, name) != getattr(step.stored, name)}
+    if step.has_outlasted_retry:  # it moves behind the steps that have run again
+        return changed <= {"started_at", "member"}
     # A record whose COMMIT got no answer is written again, as a new row.
-    changed = {name for name in row._fields if getattr(row, name) != getattr(before, name)}
     return world.has_had_trouble and row.kind == "step" and changed <= {"id", "ended_at"}
 
 

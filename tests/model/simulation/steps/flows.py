@@ -81,6 +81,8 @@ class Step:
     """The failed tries that were stored."""
     writes: int = 0
     """How often it was stored as done with a session. Only a retry from a step makes that more than once."""
+    has_outlasted_retry: bool = False
+    """It is the timeout of a signal, which a retry from a step has kept."""
     was_caught: bool = False
     is_reached: bool = False
     stored: Any = None

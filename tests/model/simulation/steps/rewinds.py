@@ -34,7 +34,9 @@ def retry_from_step(world: FlowWorld, flow: Flow) -> None:
         return
     assert not unfinished, f"D1 the retry of {flow} has forgotten the unfinished children {unfinished}"
     forgotten = [step for step in later if not _is_final(step)]
-    world.history.reached["timeout of a signal kept"] += forgotten != later
+    for step in filter(_is_final, later):
+        step.has_outlasted_retry = True
+        world.history.reached["timeout of a signal kept"] += 1
     left = _begun_steps(world, flow)
     assert not set(left) & set(forgotten), f"D1 the retry of {flow} from {later[0]} has left {left}"
     _check_order(begun)
