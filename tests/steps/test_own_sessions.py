@@ -140,3 +140,15 @@ def test_a_further_step_before_the_commit_is_warned_of(shop, engine, written, ca
     start(shop, flow)
     assert (statuses(shop.drain(stopping=True)), written()) == (["done"], ["a"])
     assert "goes on before the write of the step 'write' is committed" in caplog.text
+
+
+@pytest.mark.any_database
+def test_the_release_of_a_savepoint_is_no_commit(shop, engine, written):
+    def flow(context):
+        with Session(engine) as db:
+            context.step("write", WRITES["core"], db)
+            with db.begin_nested():
+                write(db, "b")
+
+    start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["failed"], [])

@@ -316,3 +316,36 @@ def test_a_task_that_stays_busy_is_left_behind_with_a_warning(shop, caplog):
     start_async(shop, lambda context: asyncio.gather(late(context), context.sleep_async("nap", 60)))
     assert statuses(shop.drain()) == ["released"]
     assert "still busy outside of a step" in caplog.text
+
+
+def test_a_gathered_error_is_stored_before_a_suspension(shop, clock):
+    page = failing(1)
+    start_async(
+        shop, lambda context: asyncio.gather(context.step_async("page", page), context.sleep_async("nap", 60), return_exceptions=True)
+    )
+    shop.drain()
+    clock.advance(61)
+    assert (statuses(shop.drain()), page.calls) == (["done"], 1)
+
+
+def test_a_step_is_not_blamed_for_the_open_enqueue_of_its_neighbour(shop):
+    mail = shop.job(name="mail")(lambda: None)
+
+    async def flow(context):
+        enqueued, returning = asyncio.Event(), asyncio.Event()
+
+        async def notify() -> None:
+            async with shop.begin_async() as session:
+                with shop.joining(session):
+                    await mail.enqueue_async()
+                enqueued.set()
+                await returning.wait()
+
+        async def other() -> None:
+            await enqueued.wait()
+            returning.set()
+
+        await asyncio.gather(context.step_async("notify", notify), context.step_async("other", other))
+
+    start_async(shop, flow)
+    assert statuses(shop.drain()) == ["done", "done"]
