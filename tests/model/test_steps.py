@@ -48,6 +48,7 @@ def simulate_until(situations, simulate, first_seed):
 
 
 @pytest.mark.slow
+@pytest.mark.any_database
 def test_jobs_with_steps_keep_the_guarantees(simulate, server):
     simulate_until(MAIN_SITUATIONS, simulate, SEEDS[server.name] + 1)
 

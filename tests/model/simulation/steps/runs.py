@@ -179,6 +179,10 @@ class Run:
                 await self._pause(0, 0.003, 0.003, 0.3)
             if session is not None:
                 session.execute(sa.insert(effects).values(label=step.name))
+        except sa.exc.OperationalError:
+            if not step.tries:
+                raise
+            call.raises = True  # a lost connection is a failed try too, and the checks know a try by its message
         finally:
             self._in_flight.remove(step)
         call.ended = scheduler.now
