@@ -54,10 +54,10 @@ PARTS = {**actors.PARTS, "trip-worker": trips.work, "trip-client": trip_clients.
 TICK = 0.05
 BLOWS_AFTER = (0.5, 2.0)
 SERIAL_BLOWS_AFTER = (2.0, 6.0)  # rarer, as a worker needs some quick runs before it leases a series
-TRIP_BLOWS_AFTER = (2.0, 5.0)
+TRIP_BLOWS_AFTER = (3.0, 7.0)
 LAST_BURST = 15.0
 """Seconds before the end. The jobs of a key run one by one and would prolong the drain, so a shorter storm has no bursts."""
-FREEZE = (LEASE * 1.1, LEASE * 2.2)
+FREEZE = (1.1, 2.2)  # leases
 SAMPLES_AFTER = 0.3
 STOP_PATIENCE = 180.0
 """Seconds that a worker may take to stop: its jobs take less than 3, but a statement may wait a minute for a node that comes back."""
@@ -169,7 +169,7 @@ class Storm:
                 thread.join()
             self._drain()
             self._dismiss("worker")
-            self._dismiss("trip-worker")
+            self._finish_trips()
             evidence = self._collect()
             self._judge_trips()
         finally:
@@ -307,7 +307,8 @@ class Storm:
             return
         self.blows["freezes"] += 1
         actor.froze = time.time()
-        actor.thaws = time.monotonic() + self.dice.uniform(*FREEZE)
+        lease = trips.LEASE if actor.role.kind == "trip-worker" else LEASE
+        actor.thaws = time.monotonic() + lease * self.dice.uniform(*FREEZE)
         actor.signal(signal.SIGSTOP)
 
     def _thaw(self, actor: Actor) -> None:
@@ -354,10 +355,26 @@ class Storm:
         for kind in ("producer", "operator", "locker"):
             self._dismiss(kind)
         until = time.monotonic() + DRAIN_PATIENCE
-        while (self._count("trip-client", is_serial=False) or self._waiting()) and time.monotonic() < until:
+        while self._waiting() and time.monotonic() < until:
             self._keep_up(producing=False)
             time.sleep(TICK)
+
+    def _finish_trips(self) -> None:
+        """
+        A trip is a long sequence of runs, so it counts as stuck only when none advances.
+        """
+        self._wanted = {key: number for key, number in self._wanted.items() if key[0] == "trip-worker"}
+        seen = 0
+        until = time.monotonic() + DRAIN_PATIENCE
+        while self._count("trip-client", is_serial=False) and time.monotonic() < until:
+            self._keep_up()
+            time.sleep(SAMPLES_AFTER)
+            with suppress(DBAPIError), self.engine.connect() as connection:
+                if (progress := trips.progress(connection)) > seen:
+                    seen = progress
+                    until = time.monotonic() + DRAIN_PATIENCE
         self._dismiss("trip-client")
+        self._dismiss("trip-worker")
 
     def _waiting(self) -> bool:
         try:

@@ -23,10 +23,12 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, Fixed, JobContext, Queue, SignalTimeout, Worker
-from tests.chaos.actors import CONCURRENCY, LEASE, LONG_LEASE, POISONED, Role, worker_source
+from tests.chaos.actors import CONCURRENCY, LONG_LEASE, POISONED, Role, worker_source
 from tests.support.internals import Suspended, run_of, tables_of
 
 PREFIX = "chaos_trip_"
+LEASE = 4.0
+"""A run halts when its lease is in doubt. With a shorter one, trips hardly advance on a busy machine."""
 TRIES = 3
 BACKOFF = 0.5
 SHORT = 0.2
@@ -225,6 +227,11 @@ def create_tables(engine: sa.Engine) -> None:
     for known in (metadata, tables.metadata):
         known.drop_all(engine)
         known.create_all(engine)
+
+
+def progress(connection: sa.Connection) -> int:
+    """Leaves out repeated entries, which a broken queue might write for ever."""
+    return len(connection.execute(sa.select(ledger.c.trip, ledger.c.entry).distinct()).all())
 
 
 def work(role: Role) -> int:
