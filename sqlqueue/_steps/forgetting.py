@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from .._database.schema import Tables
 from .._database.versions import has_v4
 from .._jobs.steps import Kind
-from .records import DONE, RETURNED, TIMED_OUT, WAITING, delete_rows, split_name
+from .records import DONE, OUTLASTED, RETURNED, TIMED_OUT, WAITING, delete_rows, split_name
 from .signals import forget_waits
 
 __all__ = ["StepRow", "forget_backoffs", "forget_steps", "read_rows", "rows_from"]
@@ -77,6 +77,8 @@ def forget_steps(connection: sa.Connection, tables: Tables, job_id: int, rows: S
     delete_rows(connection, tables, [row.id for row in rows if not (row.has_taken_value or row.is_final)])
     open_waits = {(row.name, job_id) for row in rows if row.kind == Kind.SIGNAL and row.state == WAITING}
     forget_waits(connection, tables, open_waits)
+    if final := [{"row": row.id, "member": OUTLASTED} for row in rows if row.is_final]:
+        connection.execute(sa.update(tables.steps).where(tables.steps.c.id == sa.bindparam("row")), final)
     if taken := [row for row in rows if row.has_taken_value]:
         _return_values(connection, tables, job_id, taken)
 

@@ -2,7 +2,7 @@
 The steps of a job, one row each. A job that has any is marked by a header, so no other job reads this table.
 
 Two columns have a second use, which release 0.5 ignores. The `name` of a receive is followed by a tab and the key of
-its mailbox. A negative `member` is a checksum of a step's arguments.
+its mailbox. A negative `member` is a checksum of a step's arguments, or `OUTLASTED`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from .signals import forget_waits, read_name, stored_name
 __all__ = [
     "DONE",
     "FAILED",
+    "OUTLASTED",
     "RETURNED",
     "TIMED_OUT",
     "UNTYPED",
@@ -54,6 +55,9 @@ UNTYPED = "untyped"
 """The step has run, but its result does not fit its return annotation."""
 RETURNED = "returned"
 """A retry from an earlier step has forgotten this wait. The row keeps its value for the job."""
+
+OUTLASTED = -1
+"""The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
 
 ONLY_HEADER = to_json(STEPS.entry(True))
 FINISHING = f"""WITH job AS (
@@ -84,6 +88,14 @@ class Step(NamedTuple):
     checksum: int | None = None
     """A positive number that stands for a step's arguments."""
     id: int = 0
+
+    @property
+    def has_received(self) -> bool:
+        return self.kind == Kind.RECEIVE and self.state == DONE
+
+    @property
+    def has_outlasted_retry(self) -> bool:
+        return self.kind == Kind.SIGNAL and self.checksum == -OUTLASTED
 
 
 def split_name(stored: str) -> tuple[str, str | None]:
@@ -219,7 +231,8 @@ def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:
 
 
 def set_start(connection: sa.Connection, tables: Tables, step: Step) -> Step:
-    connection.execute(sa.update(tables.steps).where(tables.steps.c.id == step.id).values(started_at=step.started_at))
+    update = sa.update(tables.steps).where(tables.steps.c.id == step.id)
+    connection.execute(update.values(started_at=step.started_at, member=None))
     return step
 
 

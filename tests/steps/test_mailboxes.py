@@ -15,7 +15,7 @@ from sqlqueue import ArgumentError, JobContext, SignalTimeout, StepError
 from tests.support.internals import tables_of
 from tests.support.rows import in_threads
 from tests.support.stepped import SteppedWorker
-from tests.support.steps import SERVERS, count, post, send, start, start_async, statuses
+from tests.support.steps import SERVERS, count, failing, post, send, start, start_async, statuses
 from tests.support.workers import eventually, working
 
 any_database = pytest.mark.any_database
@@ -224,3 +224,10 @@ def test_fake_checks_and_records_posts(shop):
         with pytest.raises(ArgumentError, match="at most 65,536"):
             post(shop, "chat", "x" * 70_000)
     assert (pushed.posts, shop.untaken_signals()) == ({"chat": [1, 2]}, [])
+
+
+def test_a_received_value_gives_the_attempts_back(shop):
+    crashes = [failing(1) for _ in range(4)]
+    post(shop, "chat", *range(4))
+    start(shop, lambda context: [(context.receive(f"bid {n}", "chat"), crash()) for n, crash in enumerate(crashes)], max_attempts=2)
+    assert statuses(shop.drain()) == ["retrying"] * 4 + ["done"]

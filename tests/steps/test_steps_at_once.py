@@ -349,3 +349,55 @@ def test_a_step_is_not_blamed_for_the_open_enqueue_of_its_neighbour(shop):
 
     start_async(shop, flow)
     assert statuses(shop.drain()) == ["done", "done"]
+
+
+def test_a_pool_of_consumers_reports_an_error_that_it_swallows_and_is_ended_with_its_run(shop, caplog):
+    pages, consumers = {"a": failing(0), "b": failing(9)}, []
+
+    def no_task_is_left(context):
+        try:
+            yield
+        finally:
+            left.extend(task for task in consumers if not (task.done() or task.cancelling()))
+
+    async def flow(context):
+        names = asyncio.Queue()
+
+        async def consume():
+            while name := await names.get():
+                try:
+                    await context.step_async(name, pages[name])
+                finally:
+                    names.task_done()
+
+        consumers[:] = [asyncio.create_task(consume()) for _ in range(3)]
+        for name in pages:
+            names.put_nowait(name)
+        await names.join()
+        for task in consumers:
+            task.cancel()
+        await asyncio.gather(*consumers, return_exceptions=True)
+
+    left = []
+    start_async(shop, flow, middleware=[no_task_is_left])
+    assert (statuses(shop.drain(stopping=True)), left) == (["released", "done"], [])
+    assert "has a task in which the step 'b' raised ConnectionError" in caplog.text
+
+
+def test_a_race_of_two_steps_is_refused(shop, slow, effects):
+    async def flow(context):
+        steps = [asyncio.create_task(context.step_async(name, slow, name, seconds)) for name, seconds in (("a", 0), ("b", 600))]
+        _, pending = await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+        pending.pop().cancel()
+        await context.step_async("answer", slow, "answer")
+
+    id = start_async(shop, flow)
+    assert (statuses(shop.drain()), effects) == (["retrying", "failed"], ["a", "b"])
+    assert "race calls inside one step" in shop.failed.get(id).error_message
+
+
+def test_a_wait_that_the_handler_does_not_await_is_warned_of(shop, caplog):
+    send(shop, "ann")
+    start_async(shop, lambda context: next(asyncio.as_completed([context.wait_for_async(name) for name in ("ann", "bob")])))
+    assert statuses(shop.drain()) == ["done"]
+    assert "has left open the signal 'bob': await every wait" in caplog.text

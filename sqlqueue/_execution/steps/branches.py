@@ -199,6 +199,9 @@ class Branches:
             if self._flights:
                 await asyncio.wait(self._flights)
             self._coordinator = None
+            if error is not None:  # the handler has not got as far as ending them
+                for task in tasks_with_context(self._run):
+                    task.cancel()
         if self._late_error is not None:
             raise self._late_error
         if self._has_cancelled_handler and not self._handler.cancelling():

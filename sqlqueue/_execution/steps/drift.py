@@ -15,7 +15,10 @@ from ..._telemetry.logs import log
 __all__ = ["warn", "warn_of_drift", "warn_of_leftovers"]
 
 MAX_NAMES = 5
-ADVICE = "Unless its code has changed, the handler depends on a value that differs between runs: read that in a step"
+ADVICE = (
+    "Unless its code has changed, the handler depends on a value or an order that differs between runs: "
+    "read that in a step, and name steps after their items"
+)
 
 
 def warn_of_drift(run: HandlerRun, difference: str) -> None:
@@ -39,7 +42,10 @@ def warn_of_leftovers(
         step for step in stored if (Kind.STEP if step.kind == Kind.BACKOFF else step.kind, step.name) not in reached
     ]
     verb = "ends" if is_over else "is suspended"
-    if waits := [step for step in (stored if is_over else missed) if step.state == WAITING]:
+    if is_over and (unawaited := [step for step in stored if step.state == WAITING and step not in missed]):
+        advice = "await every wait, or receive() from one mailbox to get only some of the answers"
+        warn(run, f"ends, and has left open {_listed(unawaited)}: {advice}")
+    if waits := [step for step in missed if step.state == WAITING]:
         warn_of_drift(run, f"{verb}, and has left open {_listed(waits)}")
     elif missed and run.cursor is None:  # a job skips the steps before its checkpoint
         warn_of_drift(run, f"{verb} without reaching {_listed(missed)} of an earlier run")

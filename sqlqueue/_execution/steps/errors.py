@@ -80,7 +80,7 @@ class StepErrors:
 
     def note_interruption(self, name: str) -> None:
         self.unstorable = StepError(
-            f"the step {name!r} was interrupted, and the handler continued: put the timeout inside its function"
+            f"the step {name!r} was interrupted, and the handler continued: put a timeout or a race inside one step"
         )
 
     def halt_if_unstorable(self) -> None:

@@ -79,9 +79,8 @@ class StepHistory:
         self._loaded_at = datetime.now(UTC)
         """By the database's clock, if there is one."""
         self._clock_at_load = run.delivery.clock()
-        self._lag = 0.0
+        self.lag = 0.0
         """By how much a slow answer may have outdated that time. It is added, so that no wait is stored too short."""
-        self._last_reached = datetime.min.replace(tzinfo=UTC)
         self._last_start = datetime.min.replace(tzinfo=UTC)
         self._has_combined_write = False
         """One statement can store a step and update the job."""
@@ -113,22 +112,20 @@ class StepHistory:
         return self._positions.get((kind, name))
 
     def database_time(self) -> datetime:
-        return self._loaded_at + timedelta(seconds=self._run.delivery.clock() - self._clock_at_load + self._lag)
+        return self._loaded_at + timedelta(seconds=self._run.delivery.clock() - self._clock_at_load + self.lag)
 
     def reach(self, kind: Kind, name: str) -> Step:
         """
         The stored step of this name, or a new one.
         """
-        step = self.stored.get((kind, name)) or self._new_step(kind, name)
-        self._last_reached = max(self._last_reached, step.started_at)
-        return step
+        return self.stored.get((kind, name)) or self._new_step(kind, name)
 
-    def keep_in_order(self, step: Step) -> None:
+    def begin_again(self, step: Step) -> None:
         """
         Move a wait that has outlasted a retry from an earlier step behind the steps that have run again.
         """
-        if step.started_at < self._last_reached:
-            self.write(partial(set_start, step=step._replace(started_at=self._last_reached + timedelta.resolution)))
+        started_at = self._new_step(step.kind, step.name).started_at
+        self.write(partial(set_start, step=step._replace(started_at=started_at, checksum=None)))
 
     def _new_step(self, kind: Kind, name: str) -> Step:
         """
@@ -245,15 +242,18 @@ class StepHistory:
     def _write_fenced(self, operation: Operation[Step], *, finishes_step: bool = False) -> Step:
         def fenced(connection: sa.Connection, tables: Tables) -> Step:
             self._lock_job(connection, tables, finishes_step=finishes_step)
-            return operation(connection, tables)
+            step = operation(connection, tables)
+            if step.has_received:
+                self._lock_job(connection, tables, finishes_step=True)
+            return step
 
         step = write_when_connected(self._run, fenced)
-        self.note_commit(finishes_step=finishes_step)
+        self.note_commit(finishes_step=finishes_step or step.has_received)
         return step
 
     def _attempt(self, finishes_step: bool) -> int:
         """
-        A finished step gives the job its attempts back. This run then counts as the first.
+        A finished step or a received value gives the job its attempts back. This run then counts as the first.
         """
         return 1 if finishes_step and not self._run.delivery.is_marked else self._run.delivery.attempt
 
@@ -298,7 +298,7 @@ class StepHistory:
             asked_at = delivery.clock()
             self._loaded_at = self.read(read_time, autocommit=True)
         self._clock_at_load = delivery.clock()
-        self._lag = max(self._clock_at_load - asked_at - MAX_CLOCK_ERROR, 0.0)
+        self.lag = max(self._clock_at_load - asked_at - MAX_CLOCK_ERROR, 0.0)
         if has_failed_twin:  # in the failed table this job gets a new id
             problem = "a failed job has the same id, so their steps would be mixed up: retry this job"
             fail_job(self._run, StepFailed(problem))

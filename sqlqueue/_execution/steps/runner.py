@@ -72,7 +72,8 @@ class RunSteps:
         self._reached: dict[str, Kind] = {}
         self._in_thread = threading.Lock()
         """Held during a step that blocks its thread."""
-        self._cancelled_wait: str | None = None
+        self._unstarted: set[str] = set()
+        self._race_loser: str | None = None
 
     def step(self, name: str, function: StepFunction, /) -> Any:
         self._reach(Kind.STEP, name, function)
@@ -123,7 +124,7 @@ class RunSteps:
             raise Halted
         if self._run.timed_out:
             halt(self._run, JobTimeout("the handler began another step after its timeout"))
-        self._refuse_cancelled_wait()
+        self._refuse_race()
         self._errors.halt_if_unstorable()
 
     def _perform(self, kind: Kind, name: str, work: Callable[[Step], Any]) -> Any:
@@ -156,6 +157,9 @@ class RunSteps:
                 self._reach(kind, name, function)
                 return await self._take_turns(branches, number, kind, name, work)
             except (Exception, Halted) as error:
+                is_new_error = isinstance(error, Exception) and self._history.position(kind, name) is None
+                if is_new_error and kind is Kind.STEP and branches.is_in_branch:  # which nobody may ever await
+                    warn(self._run, f"has a task in which the step {name!r} raised {type(error).__name__}")
                 await branches.wait_to_raise(number)
                 if self._run.halted_by is not None:
                     branches.unwind()
@@ -166,8 +170,10 @@ class RunSteps:
             is_replayed_step = branches.is_in_branch and self._history.position(Kind.STEP, name) is not None
             if not (is_replayed_step or branches.is_failing):
                 self._errors.note_interruption(name)
-                if kind is not Kind.STEP and branches.is_in_branch:
-                    self._cancelled_wait = name
+                # A step that a timeout has cut off may succeed next time. The loser of a race does not even start then.
+                is_race = kind is not Kind.STEP or name in self._unstarted
+                if is_race and branches.is_in_branch:
+                    self._race_loser = name
             raise
 
     async def _take_turns(
@@ -185,7 +191,9 @@ class RunSteps:
             await branches.wait_to_replay(position)
             return await branches.holding(work(self._history.reach(kind, name)))
         while True:
+            self._unstarted.add(name)
             await branches.wait_to_start(number)
+            self._unstarted.remove(name)
             if self._in_thread.locked():
                 self._refuse_thread(name)
             self._check_run()
@@ -225,10 +233,12 @@ class RunSteps:
         remedy = "use asyncio.gather() with step_async() in an async handler, join(), or threads inside one step"
         fail_job(self._run, StepError(f"{problem}: {remedy}"))
 
-    def _refuse_cancelled_wait(self) -> None:
-        if self._cancelled_wait is not None:
-            problem = f"the wait {self._cancelled_wait!r} was cancelled, which a later run could not repeat"
-            remedy = "pass timeout= to the wait, and receive() from one mailbox to get the first of several answers"
+    def _refuse_race(self) -> None:
+        if self._race_loser is not None:
+            problem = f"the step or wait {self._race_loser!r} was cancelled, which a later run could not repeat"
+            remedy = (
+                "race calls inside one step, pass timeout= to a wait, and receive() from one mailbox for any answer"
+            )
             fail_job(self._run, StepError(f"{problem}: {remedy}"))
 
     # --- the end of the handler
@@ -240,7 +250,7 @@ class RunSteps:
         if self._branches is not None:
             await self._branches.close(error)
         if error is None:
-            self._refuse_cancelled_wait()
+            self._refuse_race()
         if not self._history.is_loaded and self._is_over(error):
             await self._turns.in_thread(self._history.load)
 

@@ -81,8 +81,8 @@ class Waits:
             step = self._store(request, step._replace(due_at=self._due_at(request, step), mailbox=request.mailbox))
         elif step.mailbox != request.mailbox:
             warn_of_drift(self._run, f"passes another key to the receive {step.name!r}, which keeps its first one")
-        if (step.kind, step.state) == (Kind.SIGNAL, TIMED_OUT):
-            self._history.keep_in_order(step)
+        if step.has_outlasted_retry:
+            self._history.begin_again(step)
         result = self._result(request, step)
         if not is_replay and type(result) is not JoinFailed:  # which is not stored yet
             self._uncommitted.halt_if_stopping()
@@ -119,6 +119,8 @@ class Waits:
         if not isinstance(time, datetime):
             return step.started_at + timedelta(seconds=time)
         left = time - step.started_at - timedelta(seconds=self._run.delivery.clock_offset)
+        if -self._history.lag < left.total_seconds() <= 0:  # the date may still lie ahead
+            left = timedelta.resolution
         if left <= timedelta(0) and time > step.started_at:
             log.warning(SKIPPED_BY_CLOCK, *self._run.held.label, step.kind, job=self._run.delivery)
         return step.started_at + max(left, timedelta(0))
