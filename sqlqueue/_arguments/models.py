@@ -18,9 +18,12 @@ __all__ = ["write_with_models"]
 NOT_JSON = "which is not JSON serializable: pass text, numbers, lists, dicts, dataclasses or pydantic models"
 
 
-def write_with_models(value: object, place: str) -> str:
+def write_with_models(value: object, place: str, *, with_enums: bool = False) -> str:
     """
     Write a value like one without an annotation, but each model as the JSON from which its class would restore it.
+
+    Args:
+        with_enums: also write an enum as its value, which equals no member unless an annotation restores it.
 
     Raises:
         ArgumentError: it cannot be serialized, or has a `Sensitive` field.
@@ -31,18 +34,18 @@ def write_with_models(value: object, place: str) -> str:
     except ArgumentError:
         pass
     try:
-        return write_value(serializer.encode(_without_models(value, place, MAX_LEVELS)))
+        return write_value(serializer.encode(_without_models(value, place, MAX_LEVELS, with_enums)))
     except ArgumentError as error:
         raise ArgumentError(str(error).replace(NOT_SERIALIZABLE, NOT_JSON)) from None
 
 
-def _without_models(value: Any, place: str, levels: int) -> Any:
+def _without_models(value: Any, place: str, levels: int, with_enums: bool) -> Any:
     kind = type(value)
     if levels and issubclass(kind, list | tuple):
-        return [_without_models(item, place, levels - 1) for item in value]
+        return [_without_models(item, place, levels - 1, with_enums) for item in value]
     if levels and issubclass(kind, dict):
-        return {key: _without_models(item, place, levels - 1) for key, item in value.items()}
-    if not (is_dataclass(kind) or issubclass(kind, Enum) or hasattr(kind, "model_fields")):
+        return {key: _without_models(item, place, levels - 1, with_enums) for key, item in value.items()}
+    if not (is_dataclass(kind) or (with_enums and issubclass(kind, Enum)) or hasattr(kind, "model_fields")):
         return value
     try:
         serializer = Serializer(place, kind)

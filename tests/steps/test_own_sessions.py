@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, Session, scoped_session, sessionmaker
 
-from sqlqueue import Queue
+from sqlqueue import Fixed, Queue
 from tests.support.internals import shorten_lock_waits
 from tests.support.steps import ENTRIES, failing, start, start_async, statuses, write
 
@@ -152,3 +152,21 @@ def test_the_release_of_a_savepoint_is_no_commit(shop, engine, written):
 
     start(shop, flow)
     assert (statuses(shop.drain()), written()) == (["failed"], [])
+
+
+@pytest.mark.parametrize("how", WRITES)
+def test_a_failed_try_is_rolled_back_in_a_scoped_session(shop, engine, written, how):
+    db, flaky = scoped_session(sessionmaker(engine)), failing(1)
+    start(shop, lambda context: context.retrying(backoff=Fixed(0)).step("write", lambda: (WRITES[how](db), flaky(), db.commit())))
+    assert (statuses(shop.drain()), written()) == (["done"], ["a"])
+
+
+@pytest.mark.any_database
+def test_the_write_of_a_failed_step_in_the_handlers_transaction_is_warned_of(shop, engine, written, caplog):
+    def flow(context):
+        with sessionmaker(engine).begin() as db:
+            context.retrying(max_attempts=1).step("write", lambda: (WRITES["unflushed"](db), 1 / 0))
+
+    start(shop, flow)
+    shop.drain()
+    assert "the failed step 'write' has left a write" in caplog.text

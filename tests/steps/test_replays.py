@@ -8,7 +8,9 @@ import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from enum import Enum
 from functools import partial
+from http import HTTPStatus
 from typing import Annotated
 from unittest.mock import Mock
 
@@ -169,6 +171,9 @@ def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_a
         (lambda context, run, child: child.options(delay=60).enqueue_now(), "pushes child outside of a step"),
         (lambda context, run, child: context.step("push", lambda: child.options(delay=60).enqueue_now().id), None),
         (lambda context, run, child: context.step("refund", refund), "gets the Refund of the step 'refund' as its base class"),
+        (lambda context, run, child: context.step("next", next, iter("abc")), "lacks what the step 'next'"),
+        (lambda context, run, child: context.step("next", next, (name for name in "abc")), "lacks what the step 'next'"),
+        (lambda context, run, child: context.step("status", lambda: HTTPStatus.OK), "gets the HTTPStatus"),
         (lambda context, run, child: context.sleep(f"nap {run}", 60), "is suspended, and has left open the sleep 'nap 0'"),
         (lambda context, run, child: context.receive("answer", f"chat {run}"), "passes another key to the receive 'answer'"),
         (lambda context, run, child: context.join("mails", [child.bind()] * run), "passes 1 jobs to the join 'mails'"),
@@ -211,7 +216,11 @@ def test_a_result_without_its_annotation_is_kept_and_adding_that_resumes_the_job
 
 
 def test_a_signal_takes_a_model_as_json(shop):
-    for value, text in ((object(), "pass text, numbers, lists, dicts, dataclasses"), (Login("hunter2"), "Sensitive field")):
+    for value, text in (
+        (object(), "pass text, numbers, lists, dicts, dataclasses"),
+        (Login("hunter2"), "Sensitive field"),
+        (Enum("State", "PAID").PAID, "pass text"),
+    ):
         with pytest.raises(ArgumentError, match=text):
             send(shop, "paid", value)
     send(shop, "paid", RECEIPT)
@@ -235,20 +244,25 @@ def test_a_clean_up_after_an_error_that_is_not_stored_is_warned_of(shop, caplog,
     assert ("has run the step 'release' because of a ConnectionError" in caplog.text) is not is_step
 
 
-def test_a_stored_error_keeps_its_lists(shop):
-    error, seen = OSError(), []
-    error.sent = ["ann", "bob"]
-    error.params = ["secret"]
+def test_a_stored_error_keeps_lists_enums_and_dates_and_warns_of_a_default(shop, caplog):
+    class Refused(Exception):
+        response = None
+
+    kept = {"sent": ["ann", "bob"], "status": HTTPStatus.PAYMENT_REQUIRED, "day": RECEIPT.day}
+    error, seen = Refused(), []
+    vars(error).update(kept, params=["secret"], response=object())
 
     def flow(context):
         try:
             context.step("send", Mock(side_effect=error))
-        except OSError as caught:
-            context.step("undo", seen.append, vars(caught))
+        except Refused as caught:
+            context.step("undo", seen.append, caught)
 
     start(shop, flow)
     shop.drain(stopping=True)
-    assert seen == [{"sent": ["ann", "bob"]}]
+    assert (vars(seen[0]), type(seen[0].status), caplog.text) == (kept, HTTPStatus, "")
+    assert seen[0].response is None
+    assert "'response' of a stored Refused has lost its value" in caplog.text
 
 
 def test_a_retry_from_a_final_timeout_repeats_no_step_before_it(shop):

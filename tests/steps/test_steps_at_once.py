@@ -400,4 +400,17 @@ def test_a_wait_that_the_handler_does_not_await_is_warned_of(shop, caplog):
     send(shop, "ann")
     start_async(shop, lambda context: next(asyncio.as_completed([context.wait_for_async(name) for name in ("ann", "bob")])))
     assert statuses(shop.drain()) == ["done"]
-    assert "has left open the signal 'bob': await every wait" in caplog.text
+    assert "has left open the signal 'bob': its task was cancelled or not awaited" in caplog.text
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+def test_a_backoff_that_can_outlast_a_compensation_is_warned_of(shop, caplog, together):
+    async def flow(context):
+        try:
+            await together(context.retrying(backoff=Fixed(60)).step_async("a", failing(1)), context.step_async("b", failing(1)))
+        except* ConnectionError:
+            await context.step_async("undo", str)
+
+    start_async(shop, flow)
+    assert statuses(shop.drain()) == ["done"]
+    assert ("use a TaskGroup to cancel them" in caplog.text) is (together is asyncio.gather)

@@ -37,6 +37,10 @@ PAUSE = 0.25
 BUSY_LIMIT = 10.0
 """Seconds that the end of a run waits for a task that is busy outside of steps. It may never call another."""
 POLL = 0.02
+OVERTAKEN = (
+    "job %d (%s) goes on after the error of one task, while its other tasks may still run steps: "
+    "use a TaskGroup to cancel them, or return_exceptions=True to wait for them"
+)
 STILL_BUSY = (
     "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
     "run now: put slow work into steps, and end other tasks before a wait"
@@ -327,10 +331,20 @@ class Branches:
         left = self._raised_at + PAUSE - _now()
         if self._raised_in and not has_caught and left > 0:
             return left
+        self._warn_if_overtaken()
         self._raised_in.clear()
         self._branches = {task for task in self._branches if not task.done()}
         _release(self._starts)
         return 0
+
+    def _warn_if_overtaken(self) -> None:
+        """
+        `gather` does not cancel the other tasks after an error, so their steps could follow a compensation.
+        """
+        has_died = any(task and task.done() and not task.cancelled() and task.exception() for task in self._raised_in)
+        is_going_on = has_died and any(waiter.task is self._handler for waiter in self._starts)
+        if is_going_on and not all(task.done() for task in self._branches):
+            log.warning(OVERTAKEN, *self._run.held.label, job=self._run.delivery)
 
     def _suspend_if_idle(self) -> float | None:
         """

@@ -187,7 +187,7 @@ class StepCalls:
         try:
             if function.signature.session_type is not None:
                 return self._run_in_session(step, function, inputs, function)
-            with self._uncommitted.watching(function) as owners:
+            with self._uncommitted.watching(step.name, function) as owners:
                 value = function()
             return self._uncommitted.record(self._finished(step, function, inputs, value), owners)
         finally:
@@ -205,7 +205,7 @@ class StepCalls:
                     if self._run.halted_by is not None:
                         raise Halted
                     return await greenlet_spawn(self._run_in_session, step, function, inputs, call_in_greenlet)
-            with self._uncommitted.watching(function) as owners:
+            with self._uncommitted.watching(step.name, function) as owners:
                 value = await function.call_async()
             finished = self._finished(step, function, inputs, value)
             return await self._turns.in_thread(partial(self._uncommitted.record, finished, owners))

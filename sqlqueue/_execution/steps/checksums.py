@@ -6,6 +6,8 @@ It has 16 bits, which is too short to give a value away.
 
 from __future__ import annotations
 
+import inspect
+import operator
 import zlib
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
@@ -14,7 +16,7 @@ from decimal import Decimal
 from functools import partial
 from itertools import islice
 from pathlib import PurePath
-from types import BuiltinMethodType, FunctionType
+from types import BuiltinMethodType, FunctionType, GeneratorType
 from typing import Any
 from uuid import UUID
 
@@ -99,6 +101,10 @@ def _outline(value: Any, levels: int) -> str:
         return str(value)[:MAX_TEXT]
     if kind is set:  # its order differs between processes
         return str(len(value))
+    if kind is GeneratorType:
+        return inspect.getgeneratorstate(value)
+    if kind.__name__.endswith("iterator"):
+        return str(operator.length_hint(value))
     parts = _parts_of(value) if levels else ()
     return f"{len(parts)}[{','.join([_outline(part, levels - 1) for part in islice(parts, MAX_ITEMS)])}]"
 

@@ -43,7 +43,7 @@ def warn_of_leftovers(
     ]
     verb = "ends" if is_over else "is suspended"
     if is_over and (unawaited := [step for step in stored if step.state == WAITING and step not in missed]):
-        advice = "await every wait, or receive() from one mailbox to get only some of the answers"
+        advice = "its task was cancelled or not awaited. To get only some of several answers, receive() from a mailbox"
         warn(run, f"ends, and has left open {_listed(unawaited)}: {advice}")
     if waits := [step for step in missed if step.state == WAITING]:
         warn_of_drift(run, f"{verb}, and has left open {_listed(waits)}")

@@ -136,7 +136,7 @@ class OwnSessions:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
         """
-        for origin in list(self._origins.values()):
+        for origin in list(self._origins.values()) if self._origins else ():
             if origin.task != _current_task():
                 continue
             for connection in origin.connections:
@@ -148,22 +148,27 @@ class OwnSessions:
                         return True
         return False
 
-    def watch(self, step: StepFunction) -> None:
+    def watch(self, step: StepFunction) -> list[object]:
         """
-        Note from now on where a step writes.
+        Note from now on where a step writes. Returns the transactions that are open before it.
         """
         self._written[step] = {}
+        if not self._origins:
+            return []
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
         for origin in list(self._origins.values()):
             for connection in origin.connections:
                 _listen_to(connection)
+        return [owner.get_transaction() for owner in list(self._origins)]
 
     def stop_watching(self, step: StepFunction) -> list[Owner]:
         """
         Returns the sessions and connections in which the step has left a write uncommitted.
         """
         written = self._written.pop(step)
-        before = self._unflushed.pop(step)
+        before = self._unflushed.pop(step, set())
+        if not self._origins:
+            return []
         owners = {owner for owner, root in written.items() if root is not None and owner.get_transaction() is root}
         return [*owners.union(session for session, item in self._changed_objects(step) if id(item) not in before)]
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from dataclasses import is_dataclass
+from enum import IntEnum, StrEnum
 from typing import Any, NoReturn
 
 from ..._arguments.codec_choice import is_untyped
@@ -93,6 +94,8 @@ class StepResults:
 
 def loses_subclass(signature: Signature, value: object) -> bool:
     declared = signature.result_serializer().annotation
+    if isinstance(value, IntEnum | StrEnum):
+        return is_untyped(declared)
     return declared in type(value).__mro__[1:-1] and (is_dataclass(declared) or hasattr(declared, "model_fields"))
 
 
@@ -103,7 +106,7 @@ def _decode(text: str | None, signature: Signature | None) -> Any:
 
 def _by_its_own_type(value: object) -> str | None:
     with suppress(Exception):  # a model runs code of the application
-        text = write_with_models(value, "it")
+        text = write_with_models(value, "it", with_enums=True)
         if len(text) <= MAX_RESULT_BYTES:
             return text
     return None

@@ -11,15 +11,23 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
 from typing import Any
+from uuid import UUID
 
+from ..._arguments.serialization import Serializer, read_value, write_value
 from ..._jobs.failure import NOT_RECORDED, clean_text, words_of
+from ..._telemetry.logs import log
+from ...errors import ArgumentError
 
 __all__ = ["restore_error", "store_error"]
 
 MAX_TEXT = 2000
 MAX_VALUES = 20
 MAX_DEPTH = 3
+TYPED = (Decimal, UUID, date, datetime, timedelta)
 OS_ERROR_FIELDS = ("errno", "strerror", "filename")
 
 
@@ -30,7 +38,7 @@ def store_error(error: BaseException, *, is_sensitive: bool, **details: int) -> 
 def restore_error(text: str) -> BaseException:
     loaded: dict[tuple[str, str], list[type]] = {}
     seen: set[int] = set()
-    waiting: list[type] = [BaseException]
+    waiting: list[type] = [BaseException, Enum]
     while waiting:
         kind = waiting.pop()
         if id(kind) not in seen and "_sqlqueue_replayed" not in _class_attribute(kind, "__dict__"):
@@ -71,7 +79,59 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
             stored["attributes"] = dict(simple[:MAX_VALUES])
             if len(error.args) <= MAX_VALUES and all(map(_is_simple, error.args)):
                 stored["args"] = error.args
+            stored |= _typed_attributes(found)
+        kept = {name for part in ("attributes", "enums", "typed") for name in stored.get(part, ())}
+        stored["lost"] = [name for name in vars(error) if name not in kept and _has_default(type(error), name)]
     return stored
+
+
+def _typed_attributes(attributes: dict[str, Any]) -> dict[str, Any]:
+    """
+    Entries for the attributes that JSON alone would not restore. Release 0.5 ignores them.
+    """
+    enums = {}
+    typed = {}
+    for name, value in list(attributes.items())[:MAX_VALUES]:
+        if isinstance(value, Enum) and _is_simple(value.value):
+            enums[name] = [*_name_of(type(value)), value.value]
+        elif type(value) in TYPED:
+            with suppress(ArgumentError):  # such as a naive datetime
+                typed[name] = write_value(Serializer(name, Any).encode(value))
+    return {"enums": enums, "typed": typed}
+
+
+def _has_default(kind: type, name: str) -> bool:
+    """
+    Whether reading a lost attribute gives a wrong value rather than an error. The worker reads SQLAlchemy's.
+    """
+    owners = (base for base in kind.__mro__ if name in vars(base))
+    return not name.startswith("_") and any(not base.__module__.startswith("sqlalchemy.") for base in owners)
+
+
+class _LostAttribute:
+    """
+    Warns when a handler reads the default of an attribute whose value was not stored.
+    """
+
+    def __set_name__(self, owner: Any, name: str) -> None:
+        self._owner = owner
+        self._name = name
+
+    def __get__(self, error: object, kind: object) -> Any:
+        text = "the attribute %r of a stored %s has lost its value: store a string, a number or an enum in it"
+        log.warning(text, self._name, self._owner.__name__)
+        return getattr(super(self._owner, kind if error is None else error), self._name)
+
+
+def _restored_attributes(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> dict[str, Any]:
+    attributes = {"args": tuple(stored.get("args", [stored["message"]])), **stored.get("attributes", {})}
+    for name, text in stored.get("typed", {}).items():
+        attributes[name] = read_value(text, name)
+    for name, (module, enum, value) in stored.get("enums", {}).items():
+        attributes[name] = value
+        with suppress(LookupError, ValueError):  # the class or the member is gone
+            attributes[name] = loaded[module, enum][0](value)
+    return attributes
 
 
 def _is_simple(value: object) -> bool:
@@ -98,6 +158,7 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
         "__init__": lambda self, *args: None,
         "__str__": lambda self: message,
         "__repr__": lambda self: f"{name}({message!r})",
+        **{attribute: _LostAttribute() for attribute in stored.get("lost", ())},
     }
     error = Exception(message)
     bases: list[type] = []
@@ -112,7 +173,7 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
                 with suppress(Exception):
                     error = _instance(base, message, members)
                     bases = [base]
-    for attribute, value in {"args": tuple(stored.get("args", [message])), **stored.get("attributes", {})}.items():
+    for attribute, value in _restored_attributes(stored, loaded).items():
         with suppress(Exception):
             object.__setattr__(error, attribute, value)  # also of a frozen dataclass
     return error

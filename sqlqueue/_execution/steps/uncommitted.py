@@ -38,8 +38,8 @@ class UncommittedSteps:
     def __bool__(self) -> bool:
         return bool(self._steps)
 
-    def watching(self, function: StepFunction) -> _Watch:
-        return _Watch(self._sessions, function)
+    def watching(self, name: str, function: StepFunction) -> _Watch:
+        return _Watch(self._run, self._sessions, name, function)
 
     def record(self, step: Step, owners: Sequence[Owner]) -> Step:
         """
@@ -98,14 +98,24 @@ class _Watch:
     A `@contextmanager` would assign to the step's error, which may be frozen.
     """
 
-    def __init__(self, sessions: OwnSessions, function: StepFunction) -> None:
+    def __init__(self, run: HandlerRun, sessions: OwnSessions, name: str, function: StepFunction) -> None:
+        self._run = run
+        self._name = name
+        self._open_before: list[object] = []
         self._sessions = sessions
         self._function = function
         self._owners: list[Owner] = []
 
     def __enter__(self) -> list[Owner]:
-        self._sessions.watch(self._function)
+        self._open_before = self._sessions.watch(self._function)
         return self._owners
 
-    def __exit__(self, *error: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._owners += self._sessions.stop_watching(self._function)
+        for owner in self._owners if isinstance(error, Exception) else ():
+            is_own_transaction = owner.get_transaction() not in self._open_before
+            if self._function.policy is not None and is_own_transaction and not self._run.is_async:
+                owner.rollback()  # or the next try would commit both writes
+            else:
+                problem = f"has a session in which the failed step {self._name!r} has left a write"
+                warn(self._run, f"{problem}, which the next commit would store: let the step take a Session")
