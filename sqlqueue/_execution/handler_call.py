@@ -267,6 +267,8 @@ class HandlerCall:
         except BaseException as error:
             self._handler_raised(error, Discard, asyncio.CancelledError)
             raise
+        finally:
+            self.run.task = None
 
     def _handler_raised(self, error: BaseException, *harmless: type[BaseException]) -> None:
         """
@@ -366,7 +368,7 @@ class HandlerCall:
 
     def _watch_sessions(self) -> OwnSessions:
         if self._sessions is None:
-            self._sessions = OwnSessions(self.run.host.test_connection)
+            self._sessions = OwnSessions(self.run.host.test_connection, is_late=self._has_begun)
             session_watcher.set(self._sessions)
         return self._sessions
 
@@ -383,7 +385,6 @@ class HandlerCall:
         run = self.run
         run.arguments = None  # they may be large, and the job is held until it is settled
         run.step_source = None
-        run.task = None
         advice = None
         if self.steps is not None:
             self.steps.close()

@@ -21,6 +21,7 @@ class TimeoutWatch(Protocol):
     """
 
     fired: bool
+    due: float
 
     def shielded(self, call: Callable[P, T], /) -> Callable[P, T]: ...
     def was_raised_here(self) -> bool: ...

@@ -132,7 +132,7 @@ class HandlerRun:
     blocking_calls: BlockingCaller | None = None
     """Set for an async handler, and only then."""
     task: asyncio.Task[Any] | None = None
-    """The task of an async handler, until the run has ended."""
+    """The task of an async handler, while that runs."""
     loop: OtherLoop | None = None
     """Where the middleware of a plain handler awaits."""
     step_source: StepSource | None = None

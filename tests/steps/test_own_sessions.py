@@ -4,11 +4,13 @@ A step that writes in a session of its handler counts as done only once that has
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, Session, scoped_session, sessionmaker
 
-from sqlqueue import Fixed, Queue
+from sqlqueue import Fixed, Queue, current_job
 from tests.support.internals import shorten_lock_waits
 from tests.support.steps import ENTRIES, failing, start, start_async, statuses, write
 
@@ -170,3 +172,34 @@ def test_the_write_of_a_failed_step_in_the_handlers_transaction_is_warned_of(sho
     start(shop, flow)
     shop.drain()
     assert "the failed step 'write' has left a write" in caplog.text
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_the_rollback_of_a_savepoint_around_the_step_fails_the_job(shop, engine, written, kind):
+    def flow(context):
+        with sessionmaker(engine).begin() if kind == "session" else engine.begin() as db, db.begin_nested() as savepoint:
+            context.step("write", WRITES["core"], db)
+            savepoint.rollback()
+
+    start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["failed"], [])
+
+
+@pytest.mark.databases("postgresql")
+def test_transactions_are_found_without_a_context_parameter_and_from_another_task(shop, engine, written):
+    @shop.job(name="plain")
+    def plain() -> None:
+        with Session(engine) as db:
+            db.execute(ENTRIES.select())
+            current_job().step("write", WRITES["core"], db)
+            current_job().sleep("nap", 60)
+
+    async def awaiting(context):
+        with engine.begin() as db:
+            await asyncio.gather(context.step_async("write", lambda: write(db, "a")))
+            await context.sleep_async("nap", 60)
+
+    plain.enqueue_now()
+    start_async(shop, awaiting)
+    assert (statuses(shop.drain()), written()) == (["failed"] * 2, [])

@@ -151,7 +151,7 @@ def test_the_next_step_of_another_branch_does_not_store_an_error_that_nobody_cat
         try:
             await together(*map(fetch, range(5)))
         finally:
-            await asyncio.sleep(0.01)  # closes a client
+            await asyncio.sleep(0.4)  # closes a client
 
     start_async(shop, flow)
     assert statuses(shop.drain()) == ["retrying", "done"]
@@ -414,3 +414,108 @@ def test_a_backoff_that_can_outlast_a_compensation_is_warned_of(shop, caplog, to
     start_async(shop, flow)
     assert statuses(shop.drain()) == ["done"]
     assert ("use a TaskGroup to cancel them" in caplog.text) is (together is asyncio.gather)
+
+
+def test_a_heartbeat_does_not_hold_up_a_suspension(shop, caplog):
+    async def beat(context):
+        while True:
+            context.progress(1)
+            await asyncio.sleep(0.01)
+
+    async def flow(context):
+        heartbeat = asyncio.create_task(beat(context))
+        try:
+            await context.sleep_async("nap", 60)
+        finally:
+            heartbeat.cancel()
+
+    start_async(shop, flow)
+    assert (statuses(shop.drain()), caplog.text) == (["released"], "")
+
+
+def test_middleware_may_call_steps_in_other_tasks_around_the_handler(shop, effects, caplog):
+    def in_task(context, name):
+        return asyncio.create_task(context.step_async(name, effects.append, name))
+
+    async def audit(context, call_next):
+        await in_task(context, "before")
+        await asyncio.create_task(call_next())
+        await in_task(context, "after")
+
+    start_async(shop, lambda context: in_task(context, "handler"), middleware=[audit])
+    assert (statuses(shop.drain()), effects, caplog.text) == (["done"], ["before", "handler", "after"], "")
+
+
+def test_stored_errors_are_replayed_in_their_place_and_together(shop, clock):
+    runs = []
+
+    async def flow(context):
+        caught = asyncio.Event()
+        runs.append([])
+
+        async def first():
+            try:
+                await in_group(context.step_async("a", failing(1)), context.step_async("b", failing(1)))
+            except* ConnectionError as group:
+                runs[-1].append(len(group.exceptions))
+            caught.set()
+
+        async def second():
+            if len(runs) == 1:
+                await caught.wait()
+            runs[-1].append(await context.step_async("c", failing(0)))
+
+        await asyncio.gather(first(), second())
+        await context.sleep_async("nap", 60)
+
+    start_async(shop, flow)
+    shop.drain()
+    clock.advance(61)
+    assert (statuses(shop.drain()), runs) == (["done"], [[2, "at last"]] * 2)
+
+
+def test_a_finished_step_that_waits_for_its_turn_is_recorded_in_spite_of_a_cancellation(shop):
+    async def flow(context):
+        began = asyncio.Event()
+
+        async def hang(session: AsyncSession) -> None:
+            began.set()
+            await asyncio.sleep(600)
+
+        async def charge() -> None:
+            await began.wait()
+            timeout.reschedule(0)
+
+        async with asyncio.timeout(None) as timeout:
+            await asyncio.gather(context.step_async("hang", hang), context.step_async("charge", charge))
+
+    id = start_async(shop, flow, max_attempts=1)
+    shop.drain()
+    assert [step.name for step in shop.lookup(id).steps] == ["charge"]
+
+
+@pytest.mark.integration
+def test_a_step_that_waits_for_a_failed_one_is_cancelled_after_a_lease(shop, caplog):
+    start_async(
+        shop, lambda context: in_group(context.step_async("down", failing(1)), context.step_async("up", asyncio.Queue().get)), timeout=30
+    )
+    (run,) = shop.drain(limit=1, lease=2)
+    assert run.error.subgroup(ConnectionError)
+    assert "cancels steps that seem to wait" in caplog.text
+
+
+def test_gathered_receives_keep_the_order_of_their_mailbox(shop):
+    async def flow(context):
+        async def second():
+            await context.step_async("post", post, shop, "chat", 1, 2)
+            return await context.receive_async("second", "chat")
+
+        async def later():
+            await context.step_async("after the first has looked", str)
+            return await second()
+
+        return await asyncio.gather(context.receive_async("first", "chat"), later())
+
+    id = start_async(shop, flow, keep=60)
+    shop.drain()
+    assert shop.result(id) == [1, 2]

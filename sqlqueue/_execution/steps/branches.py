@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Awaitable, Callable, Coroutine
+import time
+from collections.abc import Awaitable, Coroutine
 from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
@@ -24,19 +25,20 @@ from ..._runs.halting import Halted
 from ..._runs.handler_run import HandlerRun
 from ..._telemetry.logs import log
 from .suspending import suspend
-from .task_states import is_busy, is_leaving_task_group, tasks_with_context
+from .task_states import is_busy, is_leaving_task_group, possible_branches, waits_for_partner
 
-__all__ = ["Branches", "DatabaseTurns"]
+__all__ = ["Branches"]
 
 T = TypeVar("T")
 
 LOOP_TURNS = 12
 """How often the event loop turns before each decision, so that results and errors pass through nested gathers."""
 PAUSE = 0.25
-"""Seconds in which an error can leave the handler, through clean-up that awaits something."""
+"""Seconds in which an error can reach the handler from the task that it was raised in."""
 BUSY_LIMIT = 10.0
-"""Seconds that the end of a run waits for a task that is busy outside of steps. It may never call another."""
+"""Seconds that a run waits for a task that is busy outside of steps. It may never call another."""
 POLL = 0.02
+DEADLOCKED = "job %d (%s) cancels steps that seem to wait for one that has failed. They may run again"
 OVERTAKEN = (
     "job %d (%s) goes on after the error of one task, while its other tasks may still run steps: "
     "use a TaskGroup to cancel them, or return_exceptions=True to wait for them"
@@ -45,20 +47,6 @@ STILL_BUSY = (
     "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
     "run now: put slow work into steps, and end other tasks before a wait"
 )
-
-
-class DatabaseTurns:
-    """
-    Lets the steps of a run use the database in turn, so they hold one connection and cannot deadlock each other.
-    """
-
-    def __init__(self, run: HandlerRun) -> None:
-        self.lock = asyncio.Lock()
-        self._run = run
-
-    async def in_thread(self, call: Callable[[], T]) -> T:
-        async with self.lock:
-            return await self._run.in_thread(call)
 
 
 class _Waiter(NamedTuple):
@@ -76,7 +64,6 @@ class Branches:
     def __init__(self, run: HandlerRun) -> None:
         self.in_flight = 0
         self._run = run
-        self._handler = run.task or asyncio.current_task()  # middleware may call a step before the handler
         self._branches: set[asyncio.Task[Any]] = set()
         self._flights: set[asyncio.Task[Any]] = set()
         self._holds = 0
@@ -93,6 +80,8 @@ class Branches:
         self._raised_in: set[asyncio.Task[Any] | None] = set()
         """The tasks that have had an error since new work last started."""
         self._raised_at = 0.0
+        self._error_positions: set[int] = set()
+        self._has_replayed_error = False
         self._late_error: BaseException | None = None
         self._is_unwinding = False
         self._has_cancelled_handler = False
@@ -106,7 +95,7 @@ class Branches:
         Note the calling task. Returns a number that orders this call among the others.
         """
         task = asyncio.current_task()
-        if task is not None and task is not self._handler:
+        if task is not None and self.is_in_branch:
             if self._is_closed:
                 raise asyncio.CancelledError
             if task not in self._branches:
@@ -117,7 +106,11 @@ class Branches:
 
     @property
     def is_in_branch(self) -> bool:
-        return asyncio.current_task() is not self._handler
+        """
+        False in the handler's own task, and in middleware before or after the handler.
+        """
+        task = asyncio.current_task()
+        return task in self._branches or self._run.task not in (None, task)
 
     @property
     def is_failing(self) -> bool:
@@ -140,7 +133,9 @@ class Branches:
             self._holds -= 1
             self._note_change()
 
-    async def wait_to_replay(self, position: int) -> None:
+    async def wait_to_replay(self, position: int, *, is_error: bool) -> None:
+        if is_error:
+            self._error_positions.add(position)
         await self._wait_in(self._replays, position)
 
     async def wait_to_start(self, number: int) -> None:
@@ -154,7 +149,7 @@ class Branches:
         Suspend the job as soon as no branch can go on. Returns if the wait has to be checked again before that.
         """
         if self._coordinator is None:
-            if self._is_closed or not any(tasks_with_context(self._run)):
+            if self._run.task is None or not any(possible_branches(self._run)):
                 suspend(self._run, [wait])
             self._coordinator = asyncio.create_task(self._coordinate())
         await self._wait_in(self._parked, number, wait)
@@ -164,8 +159,8 @@ class Branches:
         Make sure that a halt reaches the handler. `gather(return_exceptions=True)` would return it as a value.
         """
         if self.is_in_branch and not (self._is_unwinding or self._has_returned or self._is_closed):
-            assert self._handler is not None
-            self._has_cancelled_handler = self._handler.cancel()
+            assert self._run.task is not None
+            self._has_cancelled_handler = self._run.task.cancel()
         self._is_unwinding = True
 
     async def fly(self, work: Coroutine[Any, Any, T]) -> T:
@@ -187,9 +182,9 @@ class Branches:
         """
         if self._coordinator is None:
             return
-        assert self._handler is not None
+        assert self._run.task is not None
         if self._has_cancelled_handler:
-            self._handler.uncancel()
+            self._run.task.uncancel()
         try:
             if error is None and not self._run.timed_out:
                 await self._finish_branches()
@@ -204,11 +199,12 @@ class Branches:
                 await asyncio.wait(self._flights)
             self._coordinator = None
             if error is not None:  # the handler has not got as far as ending them
-                for task in tasks_with_context(self._run):
+                self._branches.update(possible_branches(self._run))
+                for task in self._branches:
                     task.cancel()
         if self._late_error is not None:
             raise self._late_error
-        if self._has_cancelled_handler and not self._handler.cancelling():
+        if self._has_cancelled_handler and not self._run.task.cancelling():
             raise Halted
 
     async def _finish_branches(self) -> None:
@@ -244,7 +240,7 @@ class Branches:
     async def _cancel(self, flight: asyncio.Task[Any]) -> None:
         try:
             await _let_tasks_run()
-            if self.is_failing or any(map(is_leaving_task_group, (self._handler, *self._branches))):
+            if self.is_failing or any(map(is_leaving_task_group, (self._run.task, *self._branches))):
                 await self._let_finish(flight)
         finally:
             flight.cancel()
@@ -305,8 +301,7 @@ class Branches:
         Let the next tasks go on. Returns the seconds until the next decision, or None if that needs a change.
         """
         if self._replays:
-            _release([heapq.heappop(self._replays)])
-            return 0
+            return self._replay_next()
         for line in (self._starts, self._errors, self._parked):
             line[:] = sorted(waiter for waiter in line if not waiter.release.done())
         if self._run.halted_by is not None and (self._starts or self._parked):
@@ -314,10 +309,36 @@ class Branches:
             _release(self._parked)
             return 0
         if self._errors:
-            return None if self.in_flight else self._raise_errors()
+            return self._wait_for_flights() if self.in_flight else self._raise_errors()
         if self._starts:
             return self._start_work()
         return self._suspend_if_idle() if self._parked and not self._has_returned else None
+
+    def _replay_next(self) -> float:
+        """
+        Errors that were stored in a row are raised together, as they were the first time.
+        """
+        is_error = self._replays[0].order in self._error_positions
+        if self._has_replayed_error and not (is_error or self.in_flight):
+            self._errors.sort()
+            self._raise_errors()
+        else:
+            _release([heapq.heappop(self._replays)])
+        self._has_replayed_error = is_error
+        return 0
+
+    def _wait_for_flights(self) -> float:
+        """
+        A step in flight may wait for data from the one that has failed. After a lease it is cancelled.
+        """
+        left = self._changed_at + self._run.delivery.lease_seconds - _now()
+        if left > 0 or not (self._flights and all(map(waits_for_partner, self._flights))):
+            return max(left, PAUSE)
+        log.warning(DEADLOCKED, *self._run.held.label, job=self._run.delivery)
+        self._raise_errors()
+        for flight in self._flights:
+            flight.cancel()
+        return 0
 
     def _raise_errors(self) -> float:
         self._raised_in.update(waiter.task for waiter in self._errors)
@@ -327,10 +348,12 @@ class Branches:
         return 0
 
     def _start_work(self) -> float:
-        has_caught = any(waiter.task is self._handler or waiter.task in self._raised_in for waiter in self._starts)
-        left = self._raised_at + PAUSE - _now()
-        if self._raised_in and not has_caught and left > 0:
-            return left
+        has_caught = any(waiter.task is self._run.task or waiter.task in self._raised_in for waiter in self._starts)
+        if self._raised_in and not has_caught:
+            may_clean_up = not self._has_returned and self._run.task is not None and is_busy(self._run.task)
+            left = self._raised_at + (BUSY_LIMIT if may_clean_up else PAUSE) - _now()
+            if left > 0:
+                return min(left, PAUSE)
         self._warn_if_overtaken()
         self._raised_in.clear()
         self._branches = {task for task in self._branches if not task.done()}
@@ -342,7 +365,7 @@ class Branches:
         `gather` does not cancel the other tasks after an error, so their steps could follow a compensation.
         """
         has_died = any(task and task.done() and not task.cancelled() and task.exception() for task in self._raised_in)
-        is_going_on = has_died and any(waiter.task is self._handler for waiter in self._starts)
+        is_going_on = has_died and any(waiter.task is self._run.task for waiter in self._starts)
         if is_going_on and not all(task.done() for task in self._branches):
             log.warning(OVERTAKEN, *self._run.held.label, job=self._run.delivery)
 
@@ -364,10 +387,12 @@ class Branches:
         """
         Whether a task may be on its way to a step. After `BUSY_LIMIT` this warns instead.
         """
-        others = {*self._branches, *tasks_with_context(self._run)} - {waiter.task for waiter in self._parked}
-        if not any(map(is_busy, others)):
+        others = {self._run.task, *self._branches, *possible_branches(self._run)}
+        others -= {asyncio.current_task(), *(waiter.task for waiter in self._parked)}
+        if not any(task and is_busy(task) for task in others):
             return False
-        if _now() < self._changed_at + BUSY_LIMIT:
+        has_time = self._run.watch is None or self._run.watch.due - time.monotonic() > 2 * PAUSE
+        if has_time and _now() < self._changed_at + BUSY_LIMIT:
             return True
         log.warning(STILL_BUSY, *self._run.held.label, ending, job=self._run.delivery)
         return False

@@ -28,7 +28,6 @@ from ..greenlets import await_only, can_await, greenlet_spawn
 from ..handler_sessions import HandlerSession
 from ..run_writes import halt_as_stale
 from ..transactional import run_step_in_session
-from .branches import DatabaseTurns
 from .checksums import Inputs
 from .drift import warn, warn_of_drift
 from .errors import StepErrors
@@ -36,6 +35,7 @@ from .history import StepHistory
 from .results import StepResults, loses_subclass
 from .retries import StepRetries, failures_in
 from .stored_errors import restore_error, store_error
+from .turns import DatabaseTurns
 from .uncommitted import UncommittedSteps
 
 __all__ = ["StepCalls"]
@@ -104,7 +104,7 @@ class StepCalls:
                 step = await self._try_async(step, function)
             except BaseException as error:
                 self._raise_unless_counted(step, function, error)
-                await self._turns.in_thread(partial(self._count_failure, step, function, error))
+                await self._turns.record(partial(self._count_failure, step, function, error))
         return self._deliver(step, function)
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
@@ -208,7 +208,7 @@ class StepCalls:
             with self._uncommitted.watching(step.name, function) as owners:
                 value = await function.call_async()
             finished = self._finished(step, function, inputs, value)
-            return await self._turns.in_thread(partial(self._uncommitted.record, finished, owners))
+            return await self._turns.record(partial(self._uncommitted.record, finished, owners))
         finally:
             current_step.reset(token)
 

@@ -15,6 +15,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import chain, takewhile
+from types import FrameType
 from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -24,9 +26,10 @@ from sqlalchemy.orm import Session
 from ..._database import database_of
 from ..._database.connections.addresses import is_same_database
 from ..._database.connections.session_watch import session_watcher
+from ..._database.connections.sessions import sync_session
 from ..._database.dialects.base import commits_each_statement
 from ..._jobs.steps import StepFunction, current_step
-from ..timeouts import frames_from
+from ..timeouts import frames_from, frames_of_coroutine
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 
@@ -50,8 +53,15 @@ class OpenWrite:
         self.is_committed = False
         self._owner = owner
         self._root = owner.get_transaction()
-        self._event = "after_commit" if isinstance(owner, Session) else "commit"
-        sa.event.listen(owner, self._event, self._note_commit)
+        self._savepoint = owner.get_nested_transaction()
+        self._is_undone = False
+        is_session = isinstance(owner, Session)
+        self._listeners: dict[str, Any] = {
+            "after_commit" if is_session else "commit": self._note_commit,
+            "after_rollback" if is_session else "rollback_savepoint": self._note_rollback,
+        }
+        for event, listener in self._listeners.items():
+            sa.event.listen(owner, event, listener)
 
     @property
     def is_open(self) -> bool:
@@ -59,20 +69,24 @@ class OpenWrite:
 
     @property
     def is_lost(self) -> bool:
-        return not (self.is_open or self.is_committed)
+        return self._is_undone or not (self.is_open or self.is_committed)
 
     def close(self, *, is_async: bool) -> None:
         """
         Stop following. A scoped session that is still open is rolled back, or its thread's next job would commit it.
         """
-        sa.event.remove(self._owner, self._event, self._note_commit)
+        for event, listener in self._listeners.items():
+            sa.event.remove(self._owner, event, listener)
         if self.is_open and not is_async:
             with suppress(Exception):  # a broken connection commits nothing either
                 self._owner.rollback()
 
     def _note_commit(self, owner: Owner) -> None:
         is_savepoint = isinstance(owner, Session) and owner.in_nested_transaction()
-        self.is_committed |= self.is_open and not is_savepoint
+        self.is_committed |= self.is_open and not (is_savepoint or self._is_undone)
+
+    def _note_rollback(self, owner: Owner, *details: object) -> None:
+        self._is_undone |= self._savepoint is not None and owner.get_nested_transaction() is self._savepoint
 
 
 @dataclass(slots=True)
@@ -89,9 +103,13 @@ class _Origin:
 class OwnSessions:
     """
     The sessions and connections of the application that one run uses.
+
+    Args:
+        is_late: the handler is running already, because it gets its context from `current_job()`.
     """
 
-    def __init__(self, test_connection: sa.Connection | None) -> None:
+    def __init__(self, test_connection: sa.Connection | None, *, is_late: bool) -> None:
+        self._is_late = is_late
         self.pushed_outside_steps: str | None = None
         """The name of a job that the handler itself has pushed."""
         self._test_connection = test_connection
@@ -115,22 +133,33 @@ class OwnSessions:
         if current_step.get() is None:
             self.pushed_outside_steps = name
 
-    def find_connections(self, function: StepFunction | None) -> None:
+    def find_connections(self, function: StepFunction | None, handler: asyncio.Task[Any] | None) -> None:
         """
         Add the connections among a step's arguments and the variables of its callers.
         """
         values = [] if function is None else [*function.args, *function.kwargs.values()]
-        for frame in frames_from(inspect.currentframe()):
-            module = frame.f_globals.get("__name__", "")
-            if module in ("sqlqueue._execution.runner", "asyncio.events"):
-                break
-            if not module.startswith("sqlqueue."):
+        frames = takewhile(_is_in_handler, frames_from(inspect.currentframe()))
+        for frame in chain(frames, () if handler is None else frames_of_coroutine(handler.get_coro())):
+            if not frame.f_globals.get("__name__", "").startswith("sqlqueue."):
                 values += frame.f_locals.values()
         for value in values:
             connection = value.sync_connection if _is_async_connection(value) else value
-            is_new = issubclass(type(connection), sa.Connection) and self._owner_of(connection) is None
-            if is_new and connection is not self._test_connection:
-                self.add(connection, connection)
+            if issubclass(type(connection), sa.Connection):
+                if connection is not self._test_connection and self._owner_of(connection) is None:
+                    self.add(connection, connection)
+            elif self._is_late:
+                self._adopt(value)
+
+    def _adopt(self, value: object) -> None:
+        """
+        Add a session that has begun unnoticed.
+        """
+        with suppress(RuntimeError, sa.exc.SQLAlchemyError):  # it has no scope here, or several binds
+            session = sync_session(value)
+            if session is not None and session not in self._origins and session.in_transaction():
+                connection = session.connection()
+                if connection is not self._test_connection:
+                    self.add(session, connection)
 
     def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
         """
@@ -196,6 +225,10 @@ class OwnSessions:
             if isinstance(owner, Session) and owner.in_transaction() and not is_of_another_step:
                 for item in (*owner.new, *owner.deleted, *filter(owner.is_modified, owner.dirty)):
                     yield owner, item
+
+
+def _is_in_handler(frame: FrameType) -> bool:
+    return frame.f_globals.get("__name__") not in ("sqlqueue._execution.runner", "asyncio.events")
 
 
 def _current_task() -> int | None:

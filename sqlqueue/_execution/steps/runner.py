@@ -20,16 +20,17 @@ from ..._jobs.steps import Kind, StepFunction, WaitRequest, current_step
 from ..._producer.pusher import Pusher
 from ..._runs.halting import Halted, fail_job, halt
 from ..._runs.handler_run import HandlerRun
-from ..._steps.records import Step
+from ..._steps.records import FAILED, Step
 from ..._steps.signals import USE_A_MAILBOX
 from ...errors import JobTimeout, StepError
-from .branches import Branches, DatabaseTurns
+from .branches import Branches
 from .calls import StepCalls
 from .drift import warn, warn_of_drift, warn_of_leftovers
 from .errors import StepErrors
 from .history import StepHistory
 from .own_sessions import OwnSessions
 from .suspending import StillWaiting, suspend
+from .turns import DatabaseTurns
 from .uncommitted import UncommittedSteps
 from .waits import Waits
 
@@ -112,7 +113,7 @@ class RunSteps:
         if function is not None:
             self._calls.check(name, function)
         if self._history.position(kind, name) is None:
-            self._sessions.find_connections(function)
+            self._sessions.find_connections(function, self._run.task)
             if function is not None and (handled := sys.exception()) is not None:
                 self._errors.note_new_step(name, handled)
         if (pushed := self._sessions.pushed_outside_steps) is not None:
@@ -188,8 +189,9 @@ class RunSteps:
         if not self._history.is_loaded:
             await branches.holding(self._load())
         if (position := self._history.position(kind, name)) is not None:
-            await branches.wait_to_replay(position)
-            return await branches.holding(work(self._history.reach(kind, name)))
+            step = self._history.reach(kind, name)
+            await branches.wait_to_replay(position, is_error=step.state == FAILED)
+            return await branches.holding(work(step))
         while True:
             self._unstarted.add(name)
             await branches.wait_to_start(number)

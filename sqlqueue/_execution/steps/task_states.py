@@ -1,7 +1,7 @@
 """
 What the tasks of an async handler are doing between their steps. asyncio does not say, so this reads their stacks.
 
-A wrong answer costs a delay or a warning, never a step's record.
+The answers only decide how long a run waits. No record depends on them.
 """
 
 from __future__ import annotations
@@ -12,12 +12,14 @@ from collections.abc import Iterator
 from contextvars import Context
 from typing import Any
 
-from ..._jobs.context import JobContext, RetryingSteps, run_in
+from ..._jobs.context import run_in
 from ..._runs.handler_run import HandlerRun
 from ..timeouts import frames_of_coroutine
 
-__all__ = ["is_busy", "is_leaving_task_group", "tasks_with_context"]
+__all__ = ["is_busy", "is_leaving_task_group", "possible_branches", "waits_for_partner"]
 
+STEP_METHODS = frozenset(f"{name}_async" for name in ("step", "now", "sleep", "wait_for", "receive", "join"))
+AROUND_HANDLER = ("sqlqueue._execution.runner", "sqlqueue._jobs.middleware")
 GROUP_EXIT = "TaskGroup.__aexit__"
 WAITS_FOR_TASKS = (
     GROUP_EXIT,
@@ -32,16 +34,33 @@ WAITS_FOR_TASKS = (
 """The functions of asyncio that only another task can end. Events are missing: sockets use them."""
 
 
-def tasks_with_context(run: HandlerRun) -> Iterator[asyncio.Task[Any]]:
+def possible_branches(run: HandlerRun) -> Iterator[asyncio.Task[Any]]:
     """
-    The other tasks of this run that could call a step. Those of libraries do not hold the job's context.
+    The tasks of a handler that may call a step: the members of a gather or a TaskGroup, and those whose code names one.
+
+    That leaves out heartbeats, the tasks of libraries, and those of middleware around the handler.
     """
     for task in asyncio.all_tasks() - {asyncio.current_task()}:
-        # Task.get_context() needs Python 3.12.
-        if any(type(part) is Context and run_in(part) is run for part in gc.get_referents(task)):
-            frames = frames_of_coroutine(task.get_coro())
-            if any(_holds_context(value) for frame in frames for value in frame.f_locals.values()):
-                yield task
+        parts = gc.get_referents(task)  # its callbacks, and its variables: Task.get_context() needs Python 3.12
+        if not any(type(part) is Context and run_in(part) is run for part in parts):
+            continue
+        frames = list(frames_of_coroutine(task.get_coro()))
+        is_member = any(getattr(part, "__qualname__", "").startswith(("gather.", "TaskGroup.")) for part in parts)
+        names_step = any(not STEP_METHODS.isdisjoint(frame.f_code.co_names) for frame in frames)
+        is_around = any(frame.f_globals.get("__name__") in AROUND_HANDLER for frame in frames)
+        if (is_member or names_step) and not is_around:
+            yield task
+
+
+def waits_for_partner(task: asyncio.Task[Any]) -> bool:
+    """
+    Whether a task waits for another one through a queue, a barrier or an event.
+    """
+    frames = list(frames_of_coroutine(task.get_coro()))
+    is_socket = any(str(frame.f_globals.get("__name__")).startswith("anyio.") for frame in frames)
+    return not is_socket and any(
+        frame.f_code.co_qualname.startswith(("Queue.", "Barrier.", "Event.")) for frame in frames
+    )
 
 
 def is_busy(task: asyncio.Task[Any]) -> bool:
@@ -62,10 +81,3 @@ def is_busy(task: asyncio.Task[Any]) -> bool:
 def is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
     frames = () if task is None else frames_of_coroutine(task.get_coro())
     return any(frame.f_code.co_qualname == GROUP_EXIT for frame in frames)
-
-
-def _holds_context(value: object) -> bool:
-    """
-    Whether this is a context, or an object that has one as an attribute.
-    """
-    return any(type(part) in (JobContext, RetryingSteps) for part in (value, *gc.get_referents(value)))

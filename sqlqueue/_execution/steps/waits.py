@@ -63,6 +63,8 @@ class Waits:
         self._uncommitted = uncommitted
         self._results = StepResults(history, errors)
         self._joins = Joins(run, registry, pusher, history, errors)
+        self._first_in_line: dict[str, str] = {}
+        """The oldest open wait for each key. Gathered receives must not overtake it."""
 
     def check(self, request: WaitRequest, step: Step) -> Any:
         """
@@ -144,8 +146,12 @@ class Waits:
             if _stored_key(returned) == _stored_key(step):
                 self._history.returned.remove(returned)
                 return self._history.write(partial(_take_returned, step, returned))
-        with suppress(signals.KeyIsLocked):
-            step = self._history.write(partial(self._take_sent, step))
+        is_first = self._first_in_line.setdefault(_stored_key(step), step.name) == step.name
+        if is_first or self._run.delivery.clock() >= self._history.end_of(step):
+            with suppress(signals.KeyIsLocked):
+                step = self._history.write(partial(self._take_sent, step))
+        if is_first and step.state != WAITING:
+            del self._first_in_line[_stored_key(step)]
         if step.state == WAITING:
             kind = "signal" if step.mailbox is None else "mailbox"
             raise StillWaiting(Suspension(kind, self._history.end_of(step), keys=(_stored_key(step),)))

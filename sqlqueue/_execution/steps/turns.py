@@ -1,0 +1,48 @@
+"""
+The one connection of an async handler's steps.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TypeVar
+
+from ..._runs.handler_run import HandlerRun
+
+__all__ = ["DatabaseTurns"]
+
+T = TypeVar("T")
+
+
+class DatabaseTurns:
+    """
+    Lets the steps of a run use the database in turn, so they hold one connection and cannot deadlock each other.
+    """
+
+    def __init__(self, run: HandlerRun) -> None:
+        self.lock = asyncio.Lock()
+        self._run = run
+
+    async def in_thread(self, call: Callable[[], T]) -> T:
+        async with self.lock:
+            return await self._run.in_thread(call)
+
+    async def record(self, call: Callable[[], T]) -> T:
+        """
+        `in_thread` for the record of an effect. A cancellation is raised only after it.
+        """
+        cancellation = None
+        while True:
+            try:
+                await self.lock.acquire()
+                break
+            except asyncio.CancelledError as error:
+                cancellation = error
+        try:
+            result = await self._run.in_thread(call)
+        finally:
+            self.lock.release()
+        if cancellation is not None:
+            raise cancellation
+        return result
