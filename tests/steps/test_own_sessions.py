@@ -5,6 +5,7 @@ A step that writes in a session of its handler counts as done only once that has
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 
 import pytest
 import sqlalchemy as sa
@@ -115,22 +116,23 @@ def test_a_step_beside_the_handlers_own_write_fails_before_its_effect(shop, engi
 
 @pytest.mark.integration
 @pytest.mark.databases("sqlite")
-def test_a_write_that_sqlalchemy_does_not_see_fails_the_job_after_one_effect(queue, database, engine, written, monkeypatch):
+@pytest.mark.parametrize(("holder", "status"), [("handler", "failed"), ("unknown", "retrying")])
+def test_a_lock_that_shows_only_at_the_record_is_named(queue, database, engine, monkeypatch, holder, status):
     shorten_lock_waits(monkeypatch)
-    charge = failing(0)
 
     def flow(context):
-        raw = engine.raw_connection()
-        try:
-            raw.cursor().execute("INSERT INTO step_entries VALUES ('a')")
-            context.step("charge", charge)
-        finally:
-            raw.close()
+        with engine.connect() as db, closing(engine.raw_connection()) as raw:
+            if holder == "handler":
+                db.execution_options(isolation_level="AUTOCOMMIT").exec_driver_sql("BEGIN IMMEDIATE")
+            else:
+                raw.cursor().execute("BEGIN IMMEDIATE")
+            context.step("charge", str)
 
     with Queue(database.url) as shop:
         id = start(shop, flow)
-        assert (statuses(shop.drain(lease=3)), charge.calls) == (["failed"], 1)
-        assert "uncommitted write" in shop.failed.get(id).error_message
+        assert statuses(shop.drain(lease=3, limit=1)) == [status]
+        job = shop.lookup(id)
+        assert (job.attempts, "uncommitted write" in job.last_error) == (1, True)
 
 
 def test_a_further_step_before_the_commit_is_warned_of(shop, engine, written, caplog):

@@ -69,12 +69,13 @@ class StepHistory:
     might compensate for one that has committed.
     """
 
-    def __init__(self, run: HandlerRun) -> None:
+    def __init__(self, run: HandlerRun, has_own_transaction: Callable[[], bool]) -> None:
         self.is_loaded = False
         self.stored: dict[tuple[Kind, str], Step] = {}
         self.returned: list[Step] = []
         """The forgotten waits whose values the job gets again, the oldest first."""
         self._run = run
+        self._has_own_transaction = has_own_transaction
         self._positions: dict[tuple[Kind, str], int] = {}
         self._loaded_at = datetime.now(UTC)
         """By the database's clock, if there is one."""
@@ -221,13 +222,15 @@ class StepHistory:
             time.sleep(RECORD_PAUSE)
 
     def _give_up(self, step: Step, error: Exception) -> NoReturn:
-        if is_busy_database(error):
-            self.fail(
-                step.name,
-                "has run, but cannot be recorded, because SQLite stays locked: "
-                "if the handler has an uncommitted write of its own, commit that before the step",
-            )
-        halt(self._run, error)
+        if not is_busy_database(error):
+            halt(self._run, error)
+        locked = StepError(
+            f"the step {step.name!r} has run, but cannot be recorded, because SQLite stays locked: "
+            "if the handler has an uncommitted write of its own, commit that before the step"
+        )
+        if self._has_own_transaction():
+            fail_job(self._run, locked)
+        halt(self._run, locked)  # another process may hold the lock, so this only uses an attempt
 
     def _record_once(self, step: Step, *, may_exist: bool) -> None:
         finishes_step = step.kind == Kind.STEP and step.state == DONE

@@ -161,6 +161,9 @@ class OwnSessions:
                 if connection is not self._test_connection:
                     self.add(session, connection)
 
+    def has_open_transaction(self) -> bool:
+        return any(owner.in_transaction() for owner in list(self._origins))
+
     def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.

@@ -53,7 +53,7 @@ class RunSteps:
         self._run = run
         self._database = database
         self._sessions = sessions
-        self._history = StepHistory(run)
+        self._history = StepHistory(run, sessions.has_open_transaction)
         self._errors = StepErrors(run)
         self._uncommitted = UncommittedSteps(run, self._history, sessions)
         self._turns = DatabaseTurns(run)
