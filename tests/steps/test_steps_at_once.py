@@ -519,3 +519,10 @@ def test_gathered_receives_keep_the_order_of_their_mailbox(shop):
     id = start_async(shop, flow, keep=60)
     shop.drain()
     assert shop.result(id) == [1, 2]
+
+
+def test_an_error_of_the_coordinator_ends_the_run(shop, monkeypatch):
+    monkeypatch.setattr("sqlqueue._execution.steps.branches.is_busy", lambda task: 1 / 0)
+    start_async(shop, lambda context: collecting(context.sleep_async("nap", 60)), timeout=20)
+    (run,) = shop.drain(limit=1)
+    assert (run.status, type(run.error)) == ("retrying", ZeroDivisionError)

@@ -287,7 +287,13 @@ class Branches:
         while True:
             await _let_tasks_run()
             self._changed.clear()
-            pause = None if self._holds else self._decide()
+            try:
+                pause = None if self._holds else self._decide()
+            except Exception as error:  # without a coordinator, the branches would wait for ever
+                self._run.halted_by = self._run.halted_by or error
+                self.unwind()
+                self._stop()
+                return
             if pause != 0:
                 timer = None if pause is None else asyncio.get_running_loop().call_later(pause, self._changed.set)
                 try:
