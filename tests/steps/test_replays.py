@@ -4,6 +4,8 @@ A run that cannot follow its job's record says so.
 
 from __future__ import annotations
 
+import csv
+import io
 import time
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -174,6 +176,8 @@ def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_a
         (lambda context, run, child: context.step("next", next, iter("abc")), "lacks what the step 'next'"),
         (lambda context, run, child: context.step("next", next, (name for name in "abc")), "lacks what the step 'next'"),
         (lambda context, run, child: context.step("status", lambda: HTTPStatus.OK), "gets the HTTPStatus"),
+        (lambda context, run, child: context.step("next", next, io.BytesIO(b"abc")), "lacks what the step 'next'"),
+        (lambda context, run, child: context.step("next", next, csv.DictReader("abc")), "lacks what the step 'next'"),
         (lambda context, run, child: context.sleep(f"nap {run}", 60), "is suspended, and has left open the sleep 'nap 0'"),
         (lambda context, run, child: context.receive("answer", f"chat {run}"), "passes another key to the receive 'answer'"),
         (lambda context, run, child: context.join("mails", [child.bind()] * run), "passes 1 jobs to the join 'mails'"),
@@ -248,9 +252,10 @@ def test_a_stored_error_keeps_lists_enums_and_dates_and_warns_of_a_default(shop,
     class Refused(Exception):
         response = None
 
-    kept = {"sent": ["ann", "bob"], "status": HTTPStatus.PAYMENT_REQUIRED, "day": RECEIPT.day}
+    kept = {"sent": ["ann", "bob"], "status": HTTPStatus.PAYMENT_REQUIRED, "day": RECEIPT.day, "code": (4, 2), "stderr": b"no"}
     error, seen = Refused(), []
     vars(error).update(kept, params=["secret"], response=object())
+    error.__cause__ = TimeoutError()
 
     def flow(context):
         try:
@@ -261,7 +266,9 @@ def test_a_stored_error_keeps_lists_enums_and_dates_and_warns_of_a_default(shop,
     start(shop, flow)
     shop.drain(stopping=True)
     assert (vars(seen[0]), type(seen[0].status), caplog.text) == (kept, HTTPStatus, "")
-    assert seen[0].response is None
+    assert isinstance(seen[0].__cause__, TimeoutError)
+    assert (seen[0].response, getattr(seen[0], "params", None)) == (None, None)
+    assert "'params' of a stored Refused" in caplog.text
     assert "'response' of a stored Refused has lost its value" in caplog.text
 
 

@@ -45,7 +45,7 @@ OVERTAKEN = (
 )
 STILL_BUSY = (
     "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
-    "run now: put slow work into steps, and end other tasks before a wait"
+    "run now: put slow work into steps, and pass timeout= to a wait in place of asyncio.wait_for()"
 )
 
 

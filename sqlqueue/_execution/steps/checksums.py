@@ -7,8 +7,10 @@ It has 16 bits, which is too short to give a value away.
 from __future__ import annotations
 
 import inspect
+import io
 import operator
 import zlib
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime
@@ -101,12 +103,25 @@ def _outline(value: Any, levels: int) -> str:
         return str(value)[:MAX_TEXT]
     if kind is set:  # its order differs between processes
         return str(len(value))
-    if kind is GeneratorType:
-        return inspect.getgeneratorstate(value)
-    if kind.__name__.endswith("iterator"):
-        return str(operator.length_hint(value))
+    if issubclass(kind, Iterator):
+        return str(_position_of(value))
     parts = _parts_of(value) if levels else ()
     return f"{len(parts)}[{','.join([_outline(part, levels - 1) for part in islice(parts, MAX_ITEMS)])}]"
+
+
+def _position_of(iterator: Any) -> object:
+    """
+    Something that changes when a step reads from a generator, a file, a CSV reader or another iterator.
+    """
+    kind = type(iterator)
+    if kind is GeneratorType:
+        return inspect.getgeneratorstate(iterator)
+    if issubclass(kind, io.IOBase):
+        with suppress(OSError, ValueError):  # closed, a pipe, or text that is being read by lines
+            return iterator.tell() if "r" in str(getattr(iterator, "mode", "r")) else None
+    if kind.__module__ in ("csv", "_csv"):
+        return iterator.line_num
+    return operator.length_hint(iterator, -1) if kind.__module__ == "builtins" else None
 
 
 def _parts_of(value: Any) -> Any:

@@ -73,6 +73,8 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
             if len(members) > MAX_VALUES:  # for `except*`, one member of each class is enough
                 members = tuple({type(member): member for member in members}.values())
             stored["members"] = [_stored(member, is_sensitive, depth - 1) for member in members]
+        if isinstance(error.__cause__, Exception) and depth:
+            stored["cause"] = _stored(error.__cause__, is_sensitive, depth - 1)
         if not is_sensitive:
             found = vars(error) | {name: getattr(error, name) for name in OS_ERROR_FIELDS if isinstance(error, OSError)}
             simple = [(name, value) for name, value in found.items() if _is_simple(value) or _is_list(name, value)]
@@ -81,7 +83,7 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
                 stored["args"] = error.args
             stored |= _typed_attributes(found)
         kept = {name for part in ("attributes", "enums", "typed") for name in stored.get(part, ())}
-        stored["lost"] = [name for name in vars(error) if name not in kept and _has_default(type(error), name)]
+        stored["lost"] = [name for name in vars(error) if name not in kept and _is_for_handler(type(error), name)]
     return stored
 
 
@@ -94,23 +96,28 @@ def _typed_attributes(attributes: dict[str, Any]) -> dict[str, Any]:
     for name, value in list(attributes.items())[:MAX_VALUES]:
         if isinstance(value, Enum) and _is_simple(value.value):
             enums[name] = [*_name_of(type(value)), value.value]
-        elif type(value) in TYPED:
+        elif _needs_type(name, value):
             with suppress(ArgumentError):  # such as a naive datetime
                 typed[name] = write_value(Serializer(name, Any).encode(value))
     return {"enums": enums, "typed": typed}
 
 
-def _has_default(kind: type, name: str) -> bool:
+def _needs_type(name: str, value: Any) -> bool:
+    if type(value) is bytes:
+        return len(value) <= MAX_TEXT
+    return type(value) in TYPED or (type(value) is tuple and _is_list(name, value))
+
+
+def _is_for_handler(kind: type, name: str) -> bool:
     """
-    Whether reading a lost attribute gives a wrong value rather than an error. The worker reads SQLAlchemy's.
+    Whether only the handler would read this attribute. The worker itself reads those of SQLAlchemy's errors.
     """
-    owners = (base for base in kind.__mro__ if name in vars(base))
-    return not name.startswith("_") and any(not base.__module__.startswith("sqlalchemy.") for base in owners)
+    return not name.startswith("_") and not any(base.__module__.startswith("sqlalchemy.") for base in kind.__mro__)
 
 
 class _LostAttribute:
     """
-    Warns when a handler reads the default of an attribute whose value was not stored.
+    Warns when a handler reads an attribute whose value was not stored. A default might hide that.
     """
 
     def __set_name__(self, owner: Any, name: str) -> None:
@@ -120,7 +127,9 @@ class _LostAttribute:
     def __get__(self, error: object, kind: object) -> Any:
         text = "the attribute %r of a stored %s has lost its value: store a string, a number or an enum in it"
         log.warning(text, self._name, self._owner.__name__)
-        return getattr(super(self._owner, kind if error is None else error), self._name)
+        with suppress(AttributeError):
+            return getattr(super(self._owner, kind if error is None else error), self._name)
+        raise AttributeError(f"the attribute {self._name!r} was not stored", name=self._name, obj=error)
 
 
 def _restored_attributes(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> dict[str, Any]:
@@ -131,6 +140,8 @@ def _restored_attributes(stored: dict[str, Any], loaded: dict[tuple[str, str], l
         attributes[name] = value
         with suppress(LookupError, ValueError):  # the class or the member is gone
             attributes[name] = loaded[module, enum][0](value)
+    if "cause" in stored:
+        attributes["__cause__"] = _restored(stored["cause"], loaded)
     return attributes
 
 
