@@ -15,8 +15,8 @@ import sqlalchemy as sa
 
 from .._arguments.serialization import to_json
 from .._database import database_of, has_steps, in_groups, now, table_name
-from .._database.cursors import count_changed, for_driver
-from .._database.schema import Query, Tables, built_once
+from .._database.cursors import count_changed, fetch_all, for_driver
+from .._database.schema import Query, Tables, built_once, in_utc
 from .._database.versions import has_v4
 from .._driver.own_row import UPDATE_FOR_STEP
 from .._jobs.delivery import Delivery
@@ -60,6 +60,9 @@ OUTLASTED = -1
 """The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
 
 ONLY_HEADER = to_json(STEPS.entry(True))
+NAMESAKES = (
+    "SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id), {now}"
+)
 FINISHING = f"""WITH job AS (
 {UPDATE_FOR_STEP}
 RETURNING id, statement_timestamp() AS at
@@ -143,8 +146,11 @@ def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tu
 
     Ids start over when the jobs table is truncated.
     """
-    is_failed, has_any, time = connection.execute(_namesakes(tables), {"job": job_id}).one()
-    return bool(is_failed), bool(has_any), time
+    failed = table_name(connection, tables.failed)
+    steps = table_name(connection, tables.steps)
+    query = NAMESAKES.format(failed=failed, steps=steps, now=_now_as_text(tables, connection.dialect))
+    ((is_failed, has_any, time),) = fetch_all(connection, *for_driver(connection, tables, query, {"id": job_id}))
+    return bool(is_failed), bool(has_any), in_utc(time)
 
 
 def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step) -> Step:
@@ -269,9 +275,8 @@ def _loading(tables: Tables) -> Query:
 
 
 @built_once
-def _namesakes(tables: Tables) -> Query:
-    ids = (tables.failed.c.id, tables.steps.c.job_id)
-    return sa.select(*(sa.exists().where(id == sa.bindparam("job")) for id in ids), now())
+def _now_as_text(tables: Tables, dialect: sa.Dialect) -> str:
+    return str(now().compile(dialect=dialect))
 
 
 @built_once

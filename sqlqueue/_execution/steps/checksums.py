@@ -33,7 +33,7 @@ __all__ = ["Inputs"]
 SCALARS = frozenset((str, int, bool, float, type(None), UUID, Decimal, date, datetime))
 CONTAINERS = (list, dict, set)
 MAX_ITEMS = 20
-MAX_LEVELS = 3
+MAX_LEVELS = 2
 MAX_TEXT = 200
 RANGE = 65_536
 """A stored checksum above this says that the step has changed its inputs."""
@@ -49,18 +49,18 @@ class Inputs:
         self._arguments = [*step.args, *step.kwargs.values()]
         if type(self._function) is partial:
             self._arguments += [*self._function.args, *self._function.keywords.values()]
-        captured = _captured_by(self._function)
-        self._state = _checksum([*self._arguments, *captured])
-        self._identity = self._state
-        if captured:
-            # A lambda's variables are its arguments. But a step may well read a captured container that others change.
-            is_lambda = self._function.__name__ == "<lambda>"
-            self._identity = _checksum([*self._arguments, *map(_key_of, captured if is_lambda else ())])
+        self._captured = _outlines(_captured_by(self._function))
+        self._given = _outlines(self._arguments)
+        # A lambda's variables are its arguments. But a step may well read a captured container that others change.
+        is_lambda = self._captured and self._function.__name__ == "<lambda>"
+        keys = _outlines([*map(_key_of, _captured_by(self._function))]) if is_lambda else ""
+        self._identity = _checksum(self._given + keys)
 
     def checksum_after_call(self) -> int | None:
-        if self._state is not None and self._state != _checksum([*self._arguments, *_captured_by(self._function)]):
-            return RANGE + self._state
-        return self._identity
+        before = self._given + self._captured
+        if _outlines(self._arguments) + _outlines(_captured_by(self._function)) == before:
+            return self._identity
+        return RANGE + (_checksum(before) or 1)
 
     def differ_from(self, stored: int) -> bool:
         return stored <= RANGE and self._identity not in (None, stored)
@@ -69,7 +69,7 @@ class Inputs:
         """
         Whether the step has changed its inputs when it ran, and they are back at what they were before that.
         """
-        return self._state == stored - RANGE
+        return _checksum(self._given + self._captured) == stored - RANGE
 
 
 def _captured_by(function: Any) -> list[Any]:
@@ -79,8 +79,10 @@ def _captured_by(function: Any) -> list[Any]:
         return []
     values = list(function.__defaults__ or ())
     for cell in function.__closure__ or ():
-        with suppress(ValueError):  # not assigned yet
+        try:
             values.append(cell.cell_contents)
+        except ValueError:  # not assigned yet
+            values.append(None)
     return values
 
 
@@ -90,15 +92,24 @@ def _key_of(value: Any) -> Any:
     return None if type(value) in CONTAINERS else value
 
 
-def _checksum(values: list[Any]) -> int | None:
+def _checksum(outlines: str) -> int | None:
+    return 1 + zlib.crc32(outlines.encode(errors="replace")) % RANGE if outlines else None
+
+
+def _outlines(values: list[Any]) -> str:
+    text = ""
     try:
-        return 1 + zlib.crc32(_outline(values, MAX_LEVELS).encode(errors="replace")) % RANGE if values else None
+        for value in values:
+            text += f"{_outline(value, MAX_LEVELS)},"
     except Exception:  # an object of the application may raise anything, and this is only for a warning
-        return None
+        return ""
+    return text
 
 
 def _outline(value: Any, levels: int) -> str:
     kind = type(value)
+    if callable(value):
+        return ""
     if kind in SCALARS or issubclass(kind, PurePath):
         return str(value)[:MAX_TEXT]
     if kind is set:  # its order differs between processes

@@ -15,8 +15,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import chain, takewhile
-from types import FrameType
 from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -29,12 +27,13 @@ from ..._database.connections.session_watch import session_watcher
 from ..._database.connections.sessions import sync_session
 from ..._database.dialects.base import commits_each_statement
 from ..._jobs.steps import StepFunction, current_step
-from ..timeouts import frames_from, frames_of_coroutine
+from ..timeouts import frames_of_coroutine
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 
 Owner: TypeAlias = Session | sa.Connection
 
+AROUND_HANDLER = ("sqlqueue._execution.runner", "asyncio.events")
 WRITE = re.compile(
     r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
     r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
@@ -138,13 +137,17 @@ class OwnSessions:
         Add the connections among a step's arguments and the variables of its callers.
         """
         values = [] if function is None else [*function.args, *function.kwargs.values()]
-        frames = takewhile(_is_in_handler, frames_from(inspect.currentframe()))
-        for frame in chain(frames, () if handler is None else frames_of_coroutine(handler.get_coro())):
-            if not frame.f_globals.get("__name__", "").startswith("sqlqueue."):
+        frame = inspect.currentframe()
+        while frame is not None and (module := frame.f_globals.get("__name__", "")) not in AROUND_HANDLER:
+            if not module.startswith("sqlqueue."):
                 values += frame.f_locals.values()
+            frame = frame.f_back
+        if handler is not None:
+            values += [value for frame in frames_of_coroutine(handler.get_coro()) for value in frame.f_locals.values()]
+        async_connection = getattr(sys.modules.get("sqlalchemy.ext.asyncio"), "AsyncConnection", None)
         for value in values:
-            connection = value.sync_connection if _is_async_connection(value) else value
-            if issubclass(type(connection), sa.Connection):
+            connection = value.sync_connection if type(value) is async_connection else value
+            if type(connection) is sa.Connection:
                 if connection is not self._test_connection and self._owner_of(connection) is None:
                     self.add(connection, connection)
             elif self._is_late:
@@ -230,20 +233,11 @@ class OwnSessions:
                     yield owner, item
 
 
-def _is_in_handler(frame: FrameType) -> bool:
-    return frame.f_globals.get("__name__") not in ("sqlqueue._execution.runner", "asyncio.events")
-
-
 def _current_task() -> int | None:
     try:
         return id(asyncio.current_task())
     except RuntimeError:  # this thread has no event loop
         return None
-
-
-def _is_async_connection(value: object) -> bool:
-    extension = sys.modules.get("sqlalchemy.ext.asyncio")
-    return extension is not None and issubclass(type(value), getattr(extension, "AsyncConnection", ()))
 
 
 def _listen_to(connection: sa.Connection) -> None:

@@ -22,6 +22,9 @@ from .history import StepHistory
 
 __all__ = ["StepResults", "loses_subclass"]
 
+PLAIN = (type(None), bool, int, str)
+"""Such a value needs no check that it can be read back, unless its annotation converts it."""
+
 
 class StepResults:
     """
@@ -49,7 +52,8 @@ class StepResults:
         text, problem = encode_result(signature, value)
         if problem is None:
             try:
-                _decode(text, signature)
+                if type(value) not in PLAIN or signature.result_serializer().restores:
+                    _decode(text, signature)
                 return step._replace(state=DONE, result=text)
             except SqlQueueError as error:
                 problem = str(error)
@@ -93,6 +97,8 @@ class StepResults:
 
 
 def loses_subclass(signature: Signature, value: object) -> bool:
+    if type(value) in PLAIN:
+        return False
     declared = signature.result_serializer().annotation
     if isinstance(value, IntEnum | StrEnum):
         return is_untyped(declared)
