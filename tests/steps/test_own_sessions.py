@@ -5,6 +5,10 @@ A step that writes in a session of its handler counts as done only once that has
 from __future__ import annotations
 
 import asyncio
+import sys
+import threading
+import time
+from collections import deque
 from contextlib import closing
 
 import pytest
@@ -205,3 +209,31 @@ def test_transactions_are_found_without_a_context_parameter_and_from_another_tas
     plain.enqueue_now()
     start_async(shop, awaiting)
     assert (statuses(shop.drain()), written()) == (["failed"] * 2, [])
+
+
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+def test_steps_may_begin_sessions_in_threads_while_others_start_and_end(shop):
+    finished = threading.Event()
+
+    def churn() -> None:
+        sessions = deque(maxlen=300)
+        until = time.monotonic() + 5  # an error of another step waits for this one
+        while not finished.is_set() and time.monotonic() < until:
+            sessions.append(Session())
+            sessions[-1].begin()
+
+    async def others(context):
+        try:
+            for number in range(30):
+                await context.step_async(f"step {number}", str)
+        finally:
+            finished.set()
+
+    start_async(shop, lambda context: asyncio.gather(context.step_async("churn", lambda: asyncio.to_thread(churn)), others(context)))
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        assert statuses(shop.drain(limit=1)) == ["done"]
+    finally:
+        sys.setswitchinterval(interval)

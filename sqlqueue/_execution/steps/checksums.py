@@ -1,7 +1,7 @@
 """
 A checksum of what a step is given, by which a replay notices that it is given something else.
 
-It has 16 bits, which is too short to give a value away.
+It has only 16 bits, and a sensitive job stores none.
 """
 
 from __future__ import annotations

@@ -124,7 +124,7 @@ class OwnSessions:
             return
         origin = self._origins.setdefault(owner, _Origin(_current_task(), step))
         if connection is not None:
-            origin.connections.add(connection)
+            origin.connections = WeakSet([*origin.connections, connection])  # another thread may be reading it
             if self._written:
                 _listen_to(connection)
 
@@ -165,13 +165,13 @@ class OwnSessions:
                     self.add(session, connection)
 
     def has_open_transaction(self) -> bool:
-        return any(owner.in_transaction() for owner in list(self._origins))
+        return any(owner.in_transaction() for owner in self._known())
 
     def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
         """
-        for origin in list(self._origins.values()) if self._origins else ():
+        for origin in self._known().values():
             if origin.task != _current_task():
                 continue
             for connection in origin.connections:
@@ -191,10 +191,10 @@ class OwnSessions:
         if not self._origins:
             return []
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
-        for origin in list(self._origins.values()):
+        for origin in self._known().values():
             for connection in origin.connections:
                 _listen_to(connection)
-        return [owner.get_transaction() for owner in list(self._origins)]
+        return [owner.get_transaction() for owner in self._known()]
 
     def stop_watching(self, step: StepFunction) -> list[Owner]:
         """
@@ -215,18 +215,25 @@ class OwnSessions:
         if owner is not None and not commits_each_statement(connection):
             self._written[step][owner] = owner.get_transaction()
 
+    def _known(self) -> dict[Owner, _Origin]:
+        """
+        A copy of the origins. The threads of a step may add some at any time, and only `keyrefs` is atomic.
+        """
+        owners = [reference() for reference in self._origins.keyrefs()]
+        return {owner: self._origins[owner] for owner in owners if owner is not None}
+
     def _owner_of(self, connection: sa.Connection) -> Owner | None:
         """
         Whose commit ends a write on this connection. The sessions of a test share one, and the newest is meant.
         """
-        users = [owner for owner, origin in list(self._origins.items()) if connection in origin.connections]
+        users = [owner for owner, origin in self._known().items() if connection in origin.connections]
         active = [owner for owner in users if owner.in_transaction()]
         if not active:
             return None
         return active[-1] if connection is self._test_connection else active[0]
 
     def _changed_objects(self, step: StepFunction) -> Iterator[tuple[Session, object]]:
-        for owner, origin in list(self._origins.items()):
+        for owner, origin in self._known().items():
             is_of_another_step = origin.step is not step and origin.step in self._written
             if isinstance(owner, Session) and owner.in_transaction() and not is_of_another_step:
                 for item in (*owner.new, *owner.deleted, *filter(owner.is_modified, owner.dirty)):
