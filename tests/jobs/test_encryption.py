@@ -197,8 +197,8 @@ def test_no_table_ever_holds_a_sensitive_value(app, got, stored):
 def test_a_declared_schedule_and_a_stored_one_from_before_push_encrypted_jobs(app, observer, got, stored):
     before, one = app(), app(NEW)
     with before.queue.begin() as session:
-        before.queue.schedules.set(session, "stored", before.send.bind(1, "s3cret-stored"), every=60)
-    one.queue.schedule("declared", one.send.bind(1, "s3cret-declared"), every=60)
+        before.queue.schedules.set(session, "stored", before.send.bind(1, "s3cret-stored"), every=365 * 86_400)
+    one.queue.schedule("declared", one.send.bind(1, "s3cret-declared"), every=365 * 86_400)
     for name in ("stored", "declared"):
         one.queue.schedules.run(name)
     assert ["s3cret" in row["payload"] for row in jobs(observer, one.queue)] == [False, False]
@@ -247,7 +247,7 @@ def test_an_argument_that_only_the_failure_job_marks_is_encrypted_beside_the_oth
 def test_a_stored_schedule_pushes_an_argument_encrypted_that_was_marked_after_it_was_stored(app, engine, observer):
     one = app(NEW)
     with one.queue.begin() as session:
-        one.queue.schedules.set(session, "stored", one.send.bind(4711, "s3cret"), every=60)
+        one.queue.schedules.set(session, "stored", one.send.bind(4711, "s3cret"), every=365 * 86_400)
     with Queue(engine, encryption_keys=[NEW]) as later:
 
         @later.job(name="send")
@@ -357,7 +357,7 @@ def test_the_stored_format_is_the_one_in_the_manual(app, observer):
 def test_max_payload_counts_the_plain_text(app, got):
     one = app(NEW, max_payload=40)
     with one.queue.begin() as session:
-        one.queue.schedules.set(session, "stored", one.send.bind(1, "s3cret"), every=60)
+        one.queue.schedules.set(session, "stored", one.send.bind(1, "s3cret"), every=365 * 86_400)
         with pytest.raises(ArgumentError, match="max_payload"):
             one.send.push(session, 1, "x" * 40)
         with pytest.raises(ArgumentError, match="max_payload"):
