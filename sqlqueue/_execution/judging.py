@@ -34,7 +34,7 @@ from .._jobs.registry import Registry
 from .._runs.halting import Halted
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
-from ..errors import JobTimeout, StaleDelivery, StepError
+from ..errors import JobTimeout, StaleDelivery
 from .steps.history import StepFailed
 
 __all__ = [
@@ -223,7 +223,7 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
         is_from_handler = result.has_raised and result.halted_by is None  # a failed checkpoint is not its error
         retry_on = options.retry_on if is_from_handler else None
         is_final = retry_on is not None and not is_one_of(error, (*retry_on, *ALWAYS_RETRIED))
-    with_message = not result.is_sensitive or kind in (StepFailed, StepError)
+    with_message = not result.is_sensitive or kind is StepFailed
     failure = Failure.from_exception(error, reason, with_message=with_message)
     if (origin := cause_of(error)) is not error:
         original = Failure.from_exception(origin, reason, with_message=with_message)

@@ -19,7 +19,7 @@ from unittest.mock import Mock
 import pytest
 from pydantic import BaseModel
 
-from sqlqueue import ArgumentError, Fail, Release, Retry, Sensitive
+from sqlqueue import ArgumentError, Fail, JobContext, Release, Retry, Sensitive
 from tests.support.encryption import dump
 from tests.support.internals import own_database
 from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, listening, lose
@@ -68,8 +68,9 @@ def test_a_replayed_error_that_escapes_fails_the_job_and_names_the_remedies(shop
         assert text in shop.failed.get(id).error_message
 
 
-def test_a_compensation_that_fails_is_retried(shop):
-    undo = failing(2)
+@pytest.mark.parametrize("error", [ConnectionError, lambda message: Retry()])
+def test_a_compensation_that_fails_is_retried(shop, error):
+    undo = failing(2, error)
 
     def flow(context):
         try:
@@ -298,3 +299,29 @@ def test_slow_answers_do_not_shorten_a_wait(shop):
     id = start(shop, flow)
     shop.drain()
     assert shop.lookup(id).steps[0].due_at > answered[-1] + timedelta(seconds=59.9)
+
+
+@pytest.mark.parametrize("trouble", ["misuse", "open wait", "stored error"])
+def test_advice_for_a_sensitive_job_quotes_no_name(shop, caplog, trouble):
+    runs = []
+
+    @shop.job(name="reset")
+    def reset(context: JobContext, token: Annotated[str, Sensitive]) -> None:
+        runs.append(1)
+        if trouble == "misuse":
+            context.step(token, str)
+            context.step(token, str)
+        elif trouble == "stored error":
+            try:
+                context.step(token, failing(1))
+            finally:
+                context.step("clean up", str)
+        elif len(runs) == 1:
+            context.wait_for(token)
+
+    id = reset.enqueue_now("it's hunter2").id
+    shop.drain()
+    shop.run_now(id)
+    shop.drain()
+    assert caplog.text
+    assert "hunter2" not in caplog.text + "".join(job.error_message for job in shop.failed.list())

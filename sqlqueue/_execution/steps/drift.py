@@ -4,9 +4,11 @@ Warns when a run differs from the job's record. A deploy can cause that on purpo
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from itertools import islice
 
+from ..._arguments.serialization import HIDDEN
 from ..._jobs.steps import Kind
 from ..._runs.handler_run import HandlerRun
 from ..._steps.records import WAITING, Step
@@ -15,6 +17,7 @@ from ..._telemetry.logs import log
 __all__ = ["warn", "warn_of_drift", "warn_of_leftovers"]
 
 MAX_NAMES = 5
+QUOTED_NAMES = re.compile(r"""(?<!\w)['"].*['"](?!\w)""")
 ADVICE = (
     "Unless its code has changed, the handler depends on a value or an order that differs between runs: "
     "read that in a step, and name steps after their items"
@@ -26,6 +29,8 @@ def warn_of_drift(run: HandlerRun, difference: str) -> None:
 
 
 def warn(run: HandlerRun, text: str) -> None:
+    if run.is_sensitive:  # a name or a key may hold an argument
+        text = QUOTED_NAMES.sub(HIDDEN, text)
     log.warning("job %d (%s) %s", *run.held.label, text, job=run.delivery)
 
 

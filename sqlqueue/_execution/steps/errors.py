@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ..._jobs.failure import chain
-from ..._jobs.outcomes import Discard, Fail, cause_of
+from ..._jobs.outcomes import Discard, Fail
 from ..._runs.halting import halt
 from ..._runs.handler_run import HandlerRun
 from ...errors import StepError
@@ -20,6 +20,7 @@ from .drift import warn
 __all__ = ["StepErrors"]
 
 MAX_CAUSES = 20
+ADVICE_WITHOUT_NAME = "the error of a step or wait is stored: see context.retrying() and «failed retry --from-step»"
 
 
 class StepErrors:
@@ -112,7 +113,8 @@ class StepErrors:
         """
         if self._lasting:
             with suppress(Exception):  # an application's exception may override any attribute
-                return self._advice_for(cause_of(error), MAX_CAUSES)
+                advice = self._advice_for(error, MAX_CAUSES)
+                return ADVICE_WITHOUT_NAME if advice and self._run.is_sensitive else advice
         return None
 
     def clear(self) -> None:

@@ -1,7 +1,7 @@
 """
 What the tasks of an async handler are doing between their steps. asyncio does not say, so this reads their stacks.
 
-The answers only decide how long a run waits. No record depends on them.
+The answers decide how long a run waits, and whether a cancelled step may finish.
 """
 
 from __future__ import annotations
