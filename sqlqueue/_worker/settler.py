@@ -239,14 +239,17 @@ class Settler:
         successors = len([job for job in results.successors if job.lead in (None, job.id)])
         has_failures = False
         has_immediate_retry = False
-        for _, outcome, _ in settlements:
+        all_had_steps = len(settlements) > 1
+        for job, outcome, _ in settlements:
+            all_had_steps = all_had_steps and job.has_steps and outcome.status is Status.DONE
             has_failures |= outcome.status is Status.FAILED
             has_immediate_retry |= outcome.rewrite is not None and not outcome.delay
             if outcome.lacked_connection:
                 self._outages.lacks_connections = True
         self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
         is_urgent = has_keys or freeing > 0 or has_immediate_retry
-        self._settled = Settled(0, is_urgent, bool(results.batches) or self._settled.has_members, has_failures)
+        has_members = bool(results.batches) or self._settled.has_members
+        self._settled = Settled(0, is_urgent, has_members, has_failures, all_had_steps)
 
     def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
         """

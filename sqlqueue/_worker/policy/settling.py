@@ -12,6 +12,7 @@ __all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "WaitToSettle", "may_han
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
 MIN_SETTLE_INTERVAL = 0.02  # seconds from one group to the next
+STEPS_SETTLE_INTERVAL = 0.08  # the same after jobs with steps, whose group takes five statements, not one
 GATHER_SECONDS = 0.001  # how long an urgent group waits for the other running jobs
 RETRY_PAUSE = 0.1
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch is folded, if no other member ends here meanwhile
@@ -30,6 +31,8 @@ class Settled(NamedTuple):
     """Other jobs may be waiting for them: parked jobs, the next links of chains, or a task's own immediate retry."""
     has_members: bool = False
     has_failures: bool = False
+    all_had_steps: bool = False
+    """The group was several jobs with steps, and they are done."""
 
 
 @dataclass(slots=True)
@@ -87,7 +90,8 @@ class SettlePolicy:
 
     def observe(self, now: float, settled: Settled) -> None:
         self._is_urgent = settled.has_successors
-        self._not_before = self._began + (0.0 if settled.has_successors else MIN_SETTLE_INTERVAL)
+        interval = STEPS_SETTLE_INTERVAL if settled.all_had_steps else MIN_SETTLE_INTERVAL
+        self._not_before = self._began + (0.0 if settled.has_successors else interval)
         self._retry_at = now + RETRY_PAUSE if settled.blocked else math.inf
         if settled.has_members:
             # While members end here all the time, none is the last one, and nobody waits for the count. A failure may

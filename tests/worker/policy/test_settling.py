@@ -63,6 +63,11 @@ def test_the_pace_counts_from_the_beginning_of_a_group():
     assert after(PLAIN, took=0.03).decide(T, ended=1, held=10) == Settle(1)
 
 
+def test_jobs_with_steps_are_settled_in_larger_groups_unless_others_wait_for_them():
+    assert after(PLAIN._replace(all_had_steps=True), took=0.03).decide(T, ended=1, held=1).until == pytest.approx(T + 0.05)
+    assert after(URGENT._replace(all_had_steps=True), took=0.03).decide(T, ended=1, held=1) == Settle(1)
+
+
 def test_jobs_with_successors_wait_a_millisecond_from_the_first_of_each_group():
     policy = after(URGENT)
     for began in (T + 1, T + 2):
