@@ -22,6 +22,7 @@ from .states import FENCE, has_lease, held_ids
 
 __all__ = [
     "UPDATE_FOR_STEP",
+    "UPDATE_FOR_STEPS",
     "checked_ctid",
     "delete_row",
     "lock_deliveries",
@@ -38,6 +39,16 @@ UPDATE_FOR_STEP = (
     f"WHERE id = :id AND {FENCE} AND (:has_steps OR headers IS NULL)"
 )
 """The job's part of the statement that stores a step on PostgreSQL. It cannot add a header to existing ones."""
+
+UPDATE_FOR_STEPS = f"""locked AS (
+SELECT ended.* FROM ended, LATERAL (
+SELECT FROM {{jobs}} WHERE id = job_id AND {FENCE.replace(":token", "token")} AND (has_steps OR headers IS NULL)
+FOR NO KEY UPDATE SKIP LOCKED) AS ours
+), updated AS (
+UPDATE {{plan}}{{jobs}} SET attempts = attempt, headers = COALESCE(headers, :header) FROM locked
+WHERE id = job_id AND id = ANY(ARRAY(SELECT job_id FROM locked)) RETURNING locked.*
+)"""
+"""The same for the steps of several jobs, in the relation `ended`. A locked row must not hold up the other jobs."""
 
 
 def checked_ctid(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:

@@ -13,14 +13,10 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import to_json
 from .._database import database_of, has_steps, in_groups, now, table_name
-from .._database.cursors import count_changed, fetch_all, for_driver
+from .._database.cursors import fetch_all, for_driver
 from .._database.schema import Query, Tables, built_once, in_utc
 from .._database.versions import has_v4
-from .._driver.own_row import UPDATE_FOR_STEP
-from .._jobs.delivery import Delivery
-from .._jobs.own_headers import STEPS
 from .._jobs.steps import Kind
 from .signals import forget_waits, read_name, stored_name
 
@@ -37,7 +33,6 @@ __all__ = [
     "delete_steps",
     "end_step",
     "find_namesakes",
-    "insert_finished_step",
     "insert_step",
     "load_steps",
     "read_time",
@@ -59,17 +54,9 @@ RETURNED = "returned"
 OUTLASTED = -1
 """The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
 
-ONLY_HEADER = to_json(STEPS.entry(True))
 NAMESAKES = (
     "SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id), {now}"
 )
-FINISHING = f"""WITH job AS (
-{UPDATE_FOR_STEP}
-RETURNING id, statement_timestamp() AS at
-) INSERT INTO {{steps}} (job_id, kind, name, state, result, member, started_at, ended_at)
-SELECT id, '{Kind.STEP}', CAST(:name AS text), '{DONE}', CAST(:result AS text), \
-CAST(:member AS integer), CAST(:started AS timestamptz), at
-FROM job"""
 
 
 class Step(NamedTuple):
@@ -91,6 +78,12 @@ class Step(NamedTuple):
     checksum: int | None = None
     """A positive number that stands for a step's arguments."""
     id: int = 0
+
+    @property
+    def member(self) -> int | None:
+        if self.batch is not None:
+            return 0
+        return None if self.checksum is None else -self.checksum
 
     @property
     def has_received(self) -> bool:
@@ -167,7 +160,7 @@ def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: St
         "started_at": step.started_at,
         "due_at": step.due_at,
         "batch_id": step.batch,
-        "member": _member(step),
+        "member": step.member,
     }
     key = connection.execute(_inserting(tables, step.state == WAITING), values).inserted_primary_key
     assert key is not None
@@ -193,38 +186,6 @@ def delete_rows(connection: sa.Connection, tables: Tables, row_ids: Collection[i
 
 def _full_name(step: Step) -> str:
     return stored_name(step.name if step.mailbox is None else f"{step.name}\t{step.mailbox}")
-
-
-def _member(step: Step) -> int | None:
-    if step.batch is not None:
-        return 0
-    return None if step.checksum is None else -step.checksum
-
-
-def insert_finished_step(
-    connection: sa.Connection, tables: Tables, delivery: Delivery, step: Step, *, attempt: int
-) -> bool:
-    """
-    Store a step and update its job with one statement, where the database `writes_two_tables`.
-
-    Returns False and writes nothing if the job is not this delivery's, or if its first step has to be noted among other
-    headers.
-    """
-    jobs = table_name(connection, tables.jobs)
-    steps = table_name(connection, tables.steps)
-    statement = FINISHING.format(jobs=jobs, steps=steps, plan=database_of(connection.dialect).plan_comment())
-    values = {
-        "id": delivery.id,
-        "token": delivery.token,
-        "attempts": attempt,
-        "has_steps": delivery.has_steps,
-        "header": ONLY_HEADER,
-        "name": stored_name(step.name),
-        "result": step.result,
-        "member": _member(step),
-        "started": step.started_at,
-    }
-    return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
 
 
 def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:

@@ -78,6 +78,7 @@ from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.run_writes import update_own_row
+from sqlqueue._execution.steps import recorder as step_recorder
 from sqlqueue._execution.steps.history import MAX_CLOCK_ERROR
 from sqlqueue._execution.steps.suspending import suspend
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
@@ -544,3 +545,8 @@ def shorten_lock_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 def replace_build_tables(monkeypatch: pytest.MonkeyPatch, build: Callable[..., Tables]) -> None:
     """Let new queues get their tables from this function."""
     monkeypatch.setattr("sqlqueue._queue.build_tables", build)
+
+
+def waiting_step_records():
+    """How many finished steps of this process wait for a shared statement."""
+    return sum(len(recorder._waiting) for recorder in step_recorder._recorders.values())

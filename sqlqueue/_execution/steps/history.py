@@ -26,6 +26,7 @@ from ..._jobs.own_headers import STEPS
 from ..._jobs.steps import Kind
 from ..._runs.halting import fail_job, halt
 from ..._runs.handler_run import HandlerRun
+from ..._steps.finishing import FinishedStep, insert_finished_step
 from ..._steps.records import (
     DONE,
     RETURNED,
@@ -33,7 +34,6 @@ from ..._steps.records import (
     Step,
     delete_steps,
     find_namesakes,
-    insert_finished_step,
     insert_step,
     load_steps,
     read_time,
@@ -43,6 +43,7 @@ from ..._steps.records import (
 from ..._steps.signals import KeyIsLocked
 from ...errors import StaleDelivery, StepError
 from ..run_writes import halt_as_stale, update_own_row, write_when_connected
+from .recorder import Recorded, recorder_of
 
 __all__ = ["Operation", "StepFailed", "StepHistory"]
 
@@ -177,7 +178,7 @@ class StepHistory:
             StaleDelivery: the job is not ours any more.
         """
         may_combine = self._has_combined_write and not self._run.held.has_lock()
-        if not (may_combine and self._insert_in_one_statement(connection, tables, step)):
+        if not (may_combine and insert_finished_step(connection, tables, self._finished(step))):
             self._lock_job(connection, tables, finishes_step=True)
             insert_step(connection, tables, self._run.delivery.id, step)
 
@@ -235,10 +236,11 @@ class StepHistory:
     def _record_once(self, step: Step, *, may_exist: bool) -> None:
         finishes_step = step.kind == Kind.STEP and step.state == DONE
         if finishes_step and self._has_combined_write and not may_exist:
-            insert = partial(self._insert_in_one_statement, step=step)
-            if write_when_connected(self._run, insert, autocommit=True):
+            recorded = recorder_of(self._run.host).record(self._run, self._finished(step))
+            if recorded is Recorded.YES:
                 self.note_commit(finishes_step=True)
                 return
+            may_exist = recorded is Recorded.MAYBE
         store = partial(replace_step if may_exist else insert_step, job_id=self._run.delivery.id, step=step)
         self._write_fenced(store, finishes_step=finishes_step)
 
@@ -280,9 +282,8 @@ class StepHistory:
 
         return write_when_connected(self._run, look)
 
-    def _insert_in_one_statement(self, connection: sa.Connection, tables: Tables, step: Step) -> bool:
-        attempt = self._attempt(finishes_step=True)
-        return insert_finished_step(connection, tables, self._run.delivery, step, attempt=attempt)
+    def _finished(self, step: Step) -> FinishedStep:
+        return FinishedStep(self._run.delivery, step, self._attempt(finishes_step=True))
 
     def _read_steps(self) -> list[Step]:
         delivery = self._run.delivery

@@ -171,6 +171,8 @@ class OwnSessions:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
         """
+        if not self._origins:
+            return False
         for origin in self._known().values():
             if origin.task != _current_task():
                 continue
