@@ -219,6 +219,15 @@ class _Worker:
     def load(self) -> None:
         return  # an actor is registered when it is declared
 
+    def default_concurrency(self) -> None:
+        return
+
+    def describe(self) -> None:
+        return
+
+    def before_fork(self, process: Process, /) -> AbstractContextManager[None]:
+        return nullcontext()  # each child boots by itself, because middleware starts threads
+
     @contextmanager
     def serving(self, process: Process, /) -> Iterator[None]:
         slot = nullcontext() if process.kind == "worker" else self.slot()  # a worker's threads open their own

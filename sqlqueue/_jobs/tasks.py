@@ -17,7 +17,10 @@ from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
 from .signature import Signature
 
-__all__ = ["Interrupted", "Library", "Process", "Task", "entering"]
+__all__ = ["ADAPTER_JOBS", "Interrupted", "Library", "Process", "Task", "entering"]
+
+ADAPTER_JOBS = ("sqlqueue.celery.", "sqlqueue.dramatiq.")
+"""How the names of the adapters' own jobs begin."""
 
 
 class Interrupted(BaseException):
@@ -35,6 +38,12 @@ class Process(NamedTuple):
     worker: str
     concurrency: int = 1
     queues: tuple[str, ...] = ()
+    has_weights: bool = False
+    """The queues take turns."""
+    child_index: int = 0
+    """The lowest number that no other child of the worker had when this child started."""
+    setup: object = None
+    """What the library's own command tells its children."""
 
 
 class Library(Protocol):
@@ -47,6 +56,21 @@ class Library(Protocol):
     def load(self) -> None:
         """
         Import the library's modules, and register its tasks.
+        """
+
+    def default_concurrency(self) -> int | None:
+        """
+        The concurrency of `sqlqueue work` without the option, if the library's settings rule out the usual one.
+        """
+
+    def describe(self) -> Mapping[str, Any] | None:
+        """
+        What the library's tools may ask about the worker of this process, as JSON values.
+        """
+
+    def before_fork(self, process: Process, /) -> AbstractContextManager[object]:
+        """
+        A context that sets up what forked children inherit. It is open around the worker's `serving`.
         """
 
     def serving(self, process: Process, /) -> AbstractContextManager[object]:

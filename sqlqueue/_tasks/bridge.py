@@ -97,6 +97,8 @@ class Bridge:
         self._library = library.name
         self._registry = parts_of(queue).registry
         self._pusher = parts_of(queue).pusher
+        if library in self._registry.libraries:  # this is a further application of it
+            return
         if any(other.name == library.name for other in self._registry.libraries):
             raise RegistrationError(
                 f"this queue runs the tasks of a {library.name} application already, and can have only one"

@@ -1,8 +1,7 @@
 """
 A child interpreter that can be inspected and killed whatever it is doing, and that dies with its parent.
 
-Children are started with exec. A fork would copy the locks that the worker's threads hold, and the application's
-connections.
+It is started with exec, or forked by the template of `isolation/template.py`.
 """
 
 from __future__ import annotations
@@ -18,14 +17,15 @@ import subprocess
 import sys
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Protocol
 
 from .channel import Channel
 from .import_path import path_for_libraries
 from .lingering import exiting_in_time
 
-__all__ = ["ChildProcess", "describe_exit", "die_with_subprocesses", "main"]
+__all__ = ["ChildProcess", "Fork", "describe_exit", "die_with_subprocesses", "kill_on_hangup", "main", "open_lifeline"]
 
 BOOTSTRAP = (
     "import json, os, sys; sys.path[:], sys.argv[:], arguments = json.loads(os.environ.pop('SQLQUEUE_CHILD'));"
@@ -35,12 +35,58 @@ BOOTSTRAP = (
 DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)
 DUMP_POLLS = 35
 DUMP_PAUSE = 0.01
-LAST_FRAME = b'"<string>", line 1 in <module>\n'  # BOOTSTRAP: the main thread is printed last
+
+
+class Process(Protocol):
+    """
+    A started process.
+    """
+
+    pid: int
+    last_frame: bytes
+    """The end of what matters in a dump of its stacks. The main thread is printed last."""
+
+    def wait(self, timeout: float) -> int | None: ...
+    def send_signal(self, number: int) -> None: ...
+    def close(self) -> int:
+        """
+        Wait for its end, and return its exit code.
+        """
+
+
+Fork = Callable[[Sequence[int]], Process]
+"""Starts a process that calls `main` with these file descriptors."""
+
+
+class _NewInterpreter:
+    last_frame = b'"<string>", line 1 in <module>\n'  # BOOTSTRAP
+
+    def __init__(self, files: Sequence[int], title: str) -> None:
+        startup = json.dumps([path_for_libraries(), sys.argv, [sys.path, *files]], default=str)
+        self._popen = subprocess.Popen(
+            [sys.executable, *_interpreter_flags(), "-c", BOOTSTRAP, title],
+            env=os.environ | {"SQLQUEUE_CHILD": startup},
+            pass_fds=files,
+            start_new_session=True,
+        )
+        self.pid = self._popen.pid
+
+    def wait(self, timeout: float) -> int | None:
+        if timeout > 0:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._popen.wait(timeout)
+        return self._popen.poll()
+
+    def send_signal(self, number: int) -> None:
+        self._popen.send_signal(number)
+
+    def close(self) -> int:
+        return self._popen.wait()
 
 
 class ChildProcess:
     """
-    Calls `target` in a new interpreter, with the other end of `channel`.
+    Calls `target` in a new interpreter or in a fork, with the other end of `channel`.
 
     The child leads its own session. So Ctrl-C reaches only the parent, and one signal kills the child with its
     subprocesses.
@@ -49,26 +95,19 @@ class ChildProcess:
         title: the end of its command line, for `ps`.
     """
 
-    def __init__(self, target: Callable[[Channel], object], title: str) -> None:
+    def __init__(self, target: Callable[[Channel], object], title: str, fork: Fork | None = None) -> None:
         with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
             near, far = socket.socketpair()
             ours.enter_context(near)
             theirs.enter_context(far)
-            lifeline, self._lifeline = _pipe(theirs, ours)
+            lifeline = open_lifeline(theirs, ours)
             self._dumps, dumps = _pipe(ours, theirs)
             files = [far.fileno(), dumps.fileno(), lifeline.fileno()]
-            startup = json.dumps([path_for_libraries(), sys.argv, [sys.path, *files]], default=str)
-            self._process = subprocess.Popen(
-                [sys.executable, *_interpreter_flags(), "-c", BOOTSTRAP, title],
-                env=os.environ | {"SQLQUEUE_CHILD": startup},
-                pass_fds=files,
-                start_new_session=True,
-            )
+            self._process: Process = _NewInterpreter(files, title) if fork is None else fork(files)
             self.pid = self._process.pid
-            _kill_on_hangup(lifeline, self.pid)
+            kill_on_hangup(lifeline, self.pid)
             self._files = ours.pop_all()
         self.is_killed = False
-        _lifelines.add(self._lifeline)
         self.channel = Channel(near)
         self.channel.send(target)
 
@@ -76,13 +115,10 @@ class ChildProcess:
         """
         Return its exit code, negative for a signal. None if it is still running after `timeout` seconds.
         """
-        if timeout > 0:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(timeout)
-        return self._process.poll()
+        return self._process.wait(max(timeout, 0.0))
 
     def terminate(self) -> None:
-        self._process.terminate()
+        self._process.send_signal(signal.SIGTERM)
 
     def stacks(self) -> str:
         """
@@ -93,7 +129,7 @@ class ChildProcess:
         for _ in range(DUMP_POLLS):
             more = self._dumps.read()
             dump += more or b""
-            if more == b"" or LAST_FRAME in dump:
+            if more == b"" or self._process.last_frame in dump:
                 break
             time.sleep(DUMP_PAUSE)
         return dump.decode(errors="replace").strip()
@@ -108,6 +144,7 @@ class ChildProcess:
         for pid in (-self.pid, *descendants):
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
+        self._process.send_signal(signal.SIGKILL)  # a new fork may not lead its group yet
         self.is_killed = True
 
     def close(self) -> int:
@@ -115,7 +152,7 @@ class ChildProcess:
         Kill whatever is left of it, and return its exit code.
         """
         self.kill()
-        code = self._process.wait()
+        code = self._process.close()
         if self._dumps.closed:
             return code
         with contextlib.suppress(ChildProcessError):  # the first process of a container inherits the orphans
@@ -153,7 +190,16 @@ def _pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[i
     return reader.enter_context(io.FileIO(ends[0], "r")), writer.enter_context(io.FileIO(ends[1], "w"))
 
 
-def _kill_on_hangup(reader: io.FileIO, group: int) -> None:
+def open_lifeline(theirs: contextlib.ExitStack, ours: contextlib.ExitStack) -> io.FileIO:
+    """
+    Open a pipe whose write end only this process holds. Returns the read end, for the child.
+    """
+    reader, writer = _pipe(theirs, ours)
+    _lifelines.add(writer)
+    return reader
+
+
+def kill_on_hangup(reader: io.FileIO, group: int) -> None:
     """
     Have Linux kill a process group when the write end of this pipe is closed, which happens when this process dies.
 

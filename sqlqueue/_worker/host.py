@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from functools import partial
 
 from .._execution.checkpoints import save_checkpoint
 from .._execution.event_loop import HandlerLoop
@@ -64,6 +65,7 @@ class WorkerHost(Host):
         self._registry = parts.registry
         self._listeners = parts.listeners
         self._renew = renew
+        self._in_main_thread = settings.hosting.in_main_thread
         self._timeouts = Timeouts(on_stuck)
         self._loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail)
         self._owns_loop = loop is None
@@ -83,6 +85,13 @@ class WorkerHost(Host):
         if self._children is not None and self._children.is_needed():
             self._children.check()
 
+    def start_child(self) -> None:
+        """
+        Start a child ahead of its first job, and wait until it is ready.
+        """
+        if self._children is not None:
+            self._children.start_idle(self)
+
     def call(self, run: HandlerRun) -> Outcome:
         """
         Run a handler, and wait for it.
@@ -92,6 +101,10 @@ class WorkerHost(Host):
             return self._children.run(run.held, self)
         if name in self._registry.async_names:
             return self._async.run_and_wait(run)
+        if self._in_main_thread is not None:
+            return self._in_main_thread(
+                partial(run_delivery, self._parts, run, timeouts=self._timeouts, loop=self._loop)
+            )
         return run_delivery(self._parts, run, timeouts=self._timeouts, loop=self._loop)
 
     def start_async(self, run: HandlerRun, start_by: float, end: End) -> bool:

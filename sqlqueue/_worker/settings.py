@@ -12,10 +12,31 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
+from .._jobs.outcomes import Outcome
 from ..events import WorkerEvent
+from .child_process import Fork
 from .wakeups import Wakeup
 
-__all__ = ["Emit", "Environment", "Settings"]
+__all__ = ["Emit", "Environment", "Hosting", "Settings"]
+
+
+class Hosting(NamedTuple):
+    """
+    What a command that owns the process adds to the options of its `Worker`.
+    """
+
+    fork: Fork | None = None
+    """Without it, children are new interpreters."""
+    ready_children: int = 0
+    """How many children start with the worker. Others start when a job needs one."""
+    max_child_jobs: int | None = None
+    child_setup: object = None
+    """The `setup` of each child's `Process`. It is pickled."""
+    before_child: Callable[[], object] | None = None
+    in_main_thread: Callable[[Callable[[], Outcome]], Outcome] | None = None
+    """Makes the calls of handlers that would run in a slot's thread."""
+    is_patient: bool = False
+    """The worker waits for its database indefinitely."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +62,7 @@ class Settings:
     exit_on_stuck: bool
     isolated: bool
     max_child_memory: int | None
+    hosting: Hosting
 
     @property
     def watchdog(self) -> float | None:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from queue import SimpleQueue
 from typing import Any
 
-__all__ = ["in_main_thread"]
+__all__ = ["in_main_thread", "tuned_interpreter"]
 
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
 SWITCH_INTERVAL = 0.0005
@@ -35,18 +35,6 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    interval = sys.getswitchinterval()
-    # Leave alone what the application has configured.
-    freezes = not gc.get_freeze_count()
-    switches = interval == DEFAULT_SWITCH_INTERVAL
-    if freezes:
-        # Otherwise the collector keeps scanning all modules of the application, which takes a fifth of the time of a
-        # worker with short jobs.
-        gc.freeze()
-    if switches:
-        # A claim and a settlement wait for three answers of the database each. If each handler thread holds the GIL for
-        # 5 ms, two workers with short jobs starve while their slots are busy.
-        sys.setswitchinterval(SWITCH_INTERVAL)
     numbers = [getattr(signal, name) for name in NAMES if hasattr(signal, name)]
     hangup = getattr(signal, "SIGHUP", None)
     # SIGHUP is left alone under nohup, or if the program handles it.
@@ -65,13 +53,29 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
     for number in numbers:
         _before[number] = signal.signal(number, handle)
     try:
-        yield
+        with tuned_interpreter():
+            yield
     finally:
         _restore()
-        if switches:
-            sys.setswitchinterval(interval)
-        if freezes:
-            gc.unfreeze()
+
+
+@contextlib.contextmanager
+def tuned_interpreter() -> Iterator[None]:
+    """
+    Tune the garbage collector and the GIL's switch interval, unless the application has configured them.
+    """
+    with contextlib.ExitStack() as undo:
+        if not gc.get_freeze_count():
+            # Otherwise the collector keeps scanning all modules of the application, which takes a fifth of the time of
+            # a worker with short jobs.
+            gc.freeze()
+            undo.callback(gc.unfreeze)
+        if sys.getswitchinterval() == DEFAULT_SWITCH_INTERVAL:
+            # A claim and a settlement wait for three answers of the database each. If each handler thread holds the GIL
+            # for 5 ms, two workers with short jobs starve while their slots are busy.
+            sys.setswitchinterval(SWITCH_INTERVAL)
+            undo.callback(sys.setswitchinterval, DEFAULT_SWITCH_INTERVAL)
+        yield
 
 
 def _restore() -> None:

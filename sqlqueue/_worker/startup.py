@@ -27,6 +27,7 @@ from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.options import NO_PUSH_OPTIONS
 from .._jobs.registry import Registry
+from .._jobs.tasks import ADAPTER_JOBS
 from .._schedules.declared import DeclaredSchedules
 from .._telemetry.logs import log
 from .._version import __version__
@@ -205,7 +206,9 @@ def _announce(settings: Settings, registry: Registry, label: str) -> None:
     noun = "queue" if len(queues) == 1 else "queues"
     watched = f"{noun} {names}" if queues else "all queues"
     line = f"sqlqueue {__version__}: {label}, {watched}, {settings.concurrency} at once, worker {settings.name}"
-    others = sorted(set(registry.queues()) - set(queues)) if queues else []
+    # The jobs of the adapters follow their tasks into any queue.
+    used = {queue for queue, jobs in registry.queues().items() if not all(job.startswith(ADAPTER_JOBS) for job in jobs)}
+    others = sorted(used - set(queues)) if queues else []
     if others:
         log.warning("%s; not watched here, although registered jobs go there: %s", line, ", ".join(others))
     else:

@@ -66,6 +66,7 @@ class Supervisor:
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
         self._closing = threading.Event()
+        self._has_ready_slot = threading.Event()
         self._asked_at = math.inf
         self._aborted_because: str | None = None
         self._error: BaseException | None = None
@@ -85,7 +86,10 @@ class Supervisor:
             self._thread("maintain", partial(self._repeat, services.maintenance.step)),
             self._thread("schedule", partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)),
         ]
-        self._running = [self._thread(f"slot-{number + 1}", self._serve_slot) for number in range(settings.concurrency)]
+        self._running = [
+            self._thread(f"slot-{number + 1}", partial(self._serve_slot, number))
+            for number in range(settings.concurrency)
+        ]
 
     @property
     def reason(self) -> str | None:
@@ -202,6 +206,7 @@ class Supervisor:
     def _claim(self) -> None:
         services = self.services
         if services.start():
+            self._has_ready_slot.wait()  # a child may take long to load, and jobs should not wait here meanwhile
             services.register()
             with services.claiming():
                 for thread in self._periodic:  # not before, or two threads would fire the first schedules
@@ -217,7 +222,10 @@ class Supervisor:
         _step_while(lambda: not self._closing.is_set(), step, self._closing.wait)
         then()
 
-    def _serve_slot(self) -> None:
+    def _serve_slot(self, number: int) -> None:
+        if number < self._settings.hosting.ready_children:
+            self.services.host.start_child()
+        self._has_ready_slot.set()
         use_separate_pools()  # a plain handler may call asyncio.run()
         slots = self.services.slots
         with entering(library.slot() for library in self._libraries):

@@ -32,11 +32,11 @@ from .._telemetry.tracing import flush_before_exit, untraced
 from ..errors import OptionError, RegistrationError
 from .all_shards import AllShards
 from .isolation.loading import QueueLoader, check_factory
-from .settings import Settings
+from .settings import Hosting, Settings
 from .startup import check_async_jobs, check_named_shards, check_sessions
 from .supervisor import Supervisor
 
-__all__ = ["Summary", "Worker", "request_stop"]
+__all__ = ["Summary", "Worker", "process_of", "request_stop", "set_hosting"]
 
 DEFAULT_ASYNC = 100
 MAX_ASYNC = 10_000
@@ -170,6 +170,7 @@ class Worker:
         if max_child_memory is not None:
             self.max_child_memory = check_integer(max_child_memory, "max_child_memory")
         self._queue_factory = check_factory(queue_factory)
+        self._hosting = Hosting()
         self.name: str = f"{host_name()}:{secrets.token_hex(3)}"
         self.summary: Summary | None = None
         """What the last run did."""
@@ -320,13 +321,17 @@ class Worker:
 
     def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> Supervisor | AllShards:
         def make(queue: Queue, **options: Any) -> Supervisor:
-            find_loader = partial(QueueLoader.of, queue, self._queue_factory)
+            find_loader: Callable[[], QueueLoader] = partial(QueueLoader.of, queue, self._queue_factory)
+            if self._hosting.fork is not None:
+                find_loader = QueueLoader.of_fork
             return Supervisor(
                 settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options
             )
 
         parts = parts_of(self.queue)
         is_embedded = math.isinf(patience)
+        if self._hosting.is_patient:
+            patience = math.inf
         if not parts.shards:
             return make(self.queue, is_embedded=is_embedded)
         if not (self.stop_when_empty or once):
@@ -342,7 +347,7 @@ class Worker:
         outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:
             check_jobs(self)
-            process = Process("worker", self.name, self.concurrency, self.queues)
+            process = process_of(self)
             with entering(library.serving(process) for library in parts_of(self.queue).registry.libraries):
                 if once:
                     return supervisor.run_once()
@@ -385,7 +390,16 @@ def check_jobs(worker: Worker) -> None:
 
 
 def settings_of(worker: Worker) -> Settings:
-    return Settings(**{option.name: getattr(worker, option.name) for option in fields(Settings)})
+    options = {option.name: getattr(worker, option.name) for option in fields(Settings) if option.name != "hosting"}
+    return Settings(**options, hosting=worker._hosting)  # noqa: SLF001  # hidden from users, not from this module
+
+
+def set_hosting(worker: Worker, hosting: Hosting) -> None:
+    worker._hosting = hosting  # noqa: SLF001  # as above
+
+
+def process_of(worker: Worker) -> Process:
+    return Process("worker", worker.name, worker.concurrency, worker.queues, has_weights=bool(worker.weights))
 
 
 def _async_count(given: int | None, concurrency: int) -> int:

@@ -16,8 +16,9 @@ from celery import Celery
 
 from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
-from ._control import Control, NoWorker, connection
-from ._library import CeleryLibrary
+from ._applications import Applications
+from ._bootstep import bootstep_for
+from ._control import Control, connection
 from ._sending import Producer
 
 __all__ = ["attach", "take_over"]
@@ -47,7 +48,7 @@ def attach(
         default_shard: for a queue with shards, the shard for sends that name none, outside of `joining` and of jobs.
 
     Raises:
-        RegistrationError: the application or the queue is already attached.
+        RegistrationError: the application is already attached.
 
     Example:
         ```python
@@ -62,14 +63,15 @@ def attach(
         raise OptionError('schedules must be True or False, and first_priority "lowest" or "highest"')
     if hasattr(app, ATTACHED):
         raise RegistrationError("this Celery application is attached to a queue already")
-    library = CeleryLibrary(app, queue, schedules, default_shard)
+    applications = Applications.of(queue)
+    library = applications.add(app, schedules, default_shard)
     producer = Producer(app, library, first_priority)
     setattr(app, ATTACHED, producer)
     app.producer_or_acquire = producer.acquire
     app.amqp.Connection = connection
     app.control_cls = partial(Control, library.bridge)
     vars(app).pop("control", None)
-    app.steps["worker"].add(NoWorker)
+    app.steps["worker"].add(bootstep_for(applications, library))
 
 
 def take_over(app: Celery, broker_url: str, *queues: str) -> int:

@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 
 from celery import Celery, beat, schedules
 
+from .._jobs.job import Job
 from .._jobs.options import NO_PUSH_OPTIONS
 from .._queue import parts_of
 from .._schedules.rules import Rule, cron_rule, interval_rule
@@ -35,7 +36,10 @@ class Beat:
         self._scheduler: beat.Scheduler | None = None
         self._declared: set[str] = set()
 
-        @bridge.queue.job(
+    def _register_tick(self) -> Job[..., None]:
+        queue = self._bridge.queue
+
+        @queue.job(
             name="sqlqueue.celery.beat",
             priority=PRIORITY,
             isolated=False,
@@ -45,10 +49,10 @@ class Beat:
         )
         def tick(connection: Connection, entry: str) -> None:
             assert self._scheduler is not None
-            with bridge.queue.joining(connection):
+            with queue.joining(connection):
                 self._scheduler.apply_async(self._scheduler.schedule[entry], advance=False)
 
-        self._tick = tick
+        return tick
 
     def declare(self) -> None:
         """
@@ -67,6 +71,7 @@ class Beat:
             raise OptionError(
                 "default_shard: with shards, schedules=True needs one, or each task would be sent on all of them"
             )
+        sender = self._register_tick()
         scheduler = beat.Scheduler(self._app, lazy=True)
         scheduler.setup_schedule()
         for name, entry in scheduler.schedule.items():
@@ -78,7 +83,7 @@ class Beat:
             uses_default = queue is None or queue.name == usual
             chosen = (route.queue or usual) if uses_default else queue.name
             expires = options.get("expires", getattr(task, "expires", None))
-            job = self._tick.options(deadline=expires) if isinstance(expires, int | float) else self._tick
+            job = sender.options(deadline=expires) if isinstance(expires, int | float) else sender
             tick = job.options(queue=chosen).bind(name)
             catch_up = conf.beat_cron_starting_deadline is None or not isinstance(entry.schedule, schedules.crontab)
             shard = options.get("shard") or route.shard or self._bridge.default_shard

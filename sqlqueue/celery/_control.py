@@ -18,14 +18,14 @@ from celery.platforms import signals
 from celery.utils.functional import maybe_list
 from kombu.transport import base
 
-from celery import Celery, bootsteps, states
+from celery import Celery, states
 
 from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
 from .._tasks.bridge import Bridge
 from ..errors import LockTimeout, NotConfigured
 
-__all__ = ["NO_EVENTS", "Control", "NoWorker", "Transport", "check_settings", "connection", "revocation_keys"]
+__all__ = ["NO_EVENTS", "Control", "Transport", "check_settings", "connection", "revocation_keys"]
 
 NO_EVENTS = "there are no events for Flower: use the dashboard («sqlqueue web»), the metrics, or queue.on(…)"
 REPLACEMENTS = {
@@ -57,14 +57,6 @@ class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
 
 def connection(*broker: object, **settings: object) -> kombu.Connection:
     return kombu.Connection(transport=f"{__name__}:{Transport.__name__}")
-
-
-class NoWorker(bootsteps.Step):  # type: ignore[misc]  # Celery has no types
-    def __init__(self, worker: object, **options: object) -> None:
-        raise NotConfigured(
-            "Celery's own worker cannot take tasks from sqlqueue: "
-            "run «sqlqueue work --app MODULE:QUEUE», or queue.drain()"
-        )
 
 
 def check_settings(app: Celery) -> None:

@@ -1,184 +1,223 @@
 """
-Celery's tasks as jobs, and the signals of a worker's start and end.
+One attached Celery application: its tasks as jobs, and what surrounds their runs.
 """
 
 from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from functools import partial
+from typing import Any
 
 from celery.app import trace
 from celery.result import denied_join_result
 from celery.utils.nodenames import default_nodename
 
-from celery import Celery, Task, signals
+from celery import Celery, Task
 
+from .._arguments.task_payloads import StoredTask
 from .._jobs import tasks
-from .._queue import Queue
+from .._queue import parts_of
 from .._tasks.bridge import Bridge
 from .._tasks.runs import Shared
+from .._tasks.text import job_name
 from .._telemetry.logs import log
-from ..errors import NotConfigured
 from ._beat import Beat
-from ._control import NO_EVENTS, NoWorker, check_settings
+from ._control import check_settings
+from ._differences import (
+    IN_THREADS,
+    check_any_worker,
+    check_own_worker,
+    consumer_extensions,
+    is_batched,
+    refuse_batched,
+)
 from ._interrupting import Interruptions
-from ._logs import logging_set_up
 from ._notices import CHORD_UNLOCK, tell
+from ._processes import CommandSetup, as_child, as_child_of_command, as_ready_worker, as_worker
 from ._requests import WorkerInfo
 from ._running import Runner
 
 __all__ = ["CeleryLibrary"]
 
-WITHOUT_EFFECT = {
-    "worker_autoscale": "--concurrency",
-    "worker_concurrency": "--concurrency",
-    "worker_max_memory_per_child": "--max-child-memory",
-    "worker_max_tasks_per_child": "--max-child-memory",
-}
-
 
 class CeleryLibrary:
-    name = "celery"
+    """
+    `Library` in `_jobs/tasks.py` documents the methods that `Applications` passes on.
+    """
 
-    def __init__(self, app: Celery, queue: Queue, schedules: bool, default_shard: str | None) -> None:
-        self._app = app
+    def __init__(self, app: Celery, bridge: Bridge, schedules: bool) -> None:
+        self.app = app
+        self.bridge = bridge
+        self.has_schedules = schedules
+        self.runs_tasks = False
+        """Otherwise another application of the queue does, and this one only sends."""
         self._worker = WorkerInfo(app, default_nodename(None))
-        self.bridge: Bridge = Bridge(queue, self, partial(tell, self._worker), default_shard)
         self._interruptions = Interruptions()
-        self._runner = Runner(self._worker, self.bridge, self._interruptions)
-        self._beat = Beat(app, self.bridge) if schedules else None
+        self._runner = Runner(self._worker, bridge, self._interruptions)
+        self._beat = Beat(app, bridge) if schedules else None
         self._registered: dict[str, Task] = {}
         self._has_imported = False
+        self._command: CommandSetup | None = None
+        self._forks = False
         self._serving = Shared()
         self._claiming = Shared()
 
-    def load(self) -> None:
-        if not self._has_imported:
-            self._app.loader.import_default_modules()
-            self._has_imported = True
+    @property
+    def is_set_up(self) -> bool:
+        """
+        Whether the signals of a worker's start have been sent ahead of `serving`.
+        """
+        return self._forks or self._command is not None
+
+    @property
+    def pool(self) -> str:
+        if self._command is not None:
+            return self._command.pool
+        setting = str(self.app.conf.worker_pool).replace("processes", "prefork")
+        return next((name for name in (*IN_THREADS, "solo", "prefork") if name in setting), setting)
+
+    def set_runs_tasks(self, runs_tasks: bool) -> None:
+        self.runs_tasks = runs_tasks
+        self._registered = {}
+
+    def set_command(self, setup: CommandSetup | None, consumer: object = None) -> None:
+        """
+        Run tasks as `celery worker` has been told to, or with None as a worker of our own again.
+        """
+        self._command = setup
+        self._worker.consumer = consumer
+        if setup is not None:
+            self._worker.hostname = setup.hostname
+            self.app.conf.update(task_time_limit=setup.time_limit, task_soft_time_limit=setup.soft_time_limit)
+        self._registered = {}
         self._register()
-        if self._beat is not None:
+
+    # --- tasks as jobs
+
+    def import_modules(self) -> None:
+        if not (self._has_imported or self.app.loader.worker_initialized):
+            self.app.loader.import_default_modules()
+            self._has_imported = True
+
+    def load(self) -> None:
+        self.import_modules()
+        self._register()
+        if self._beat is not None and self.runs_tasks:
             self._beat.declare()
+
+    def own_tasks(self) -> list[Task]:
+        """
+        The tasks whose names no native job has taken over.
+        """
+        self._register()
+        registry = parts_of(self.bridge.queue).registry
+        return [task for name, task in self._registered.items() if registry.is_task(job_name(name))]
+
+    def tell(self, notice: StoredTask) -> None:
+        tell(self._worker, notice)
 
     def registered(self, name: str) -> Task | None:
         """
         The task, if this process has its code. It is registered as a job if that has not happened yet.
         """
-        if not (self._app.finalized or self._app.autofinalize):
+        if not (self.app.finalized or self.app.autofinalize):
             return None
-        task = self._app.tasks.get(name)
+        task = self.app.tasks.get(name)
         if task is not self._registered.get(name):
             self._register()
         return task
 
     def _register(self) -> None:
-        new = {name: task for name, task in list(self._app.tasks.items()) if self._registered.get(name) is not task}
+        new = {name: task for name, task in list(self.app.tasks.items()) if self._registered.get(name) is not task}
         if new:
-            self.bridge.register([self._job(name, task) for name, task in new.items()])
+            knows = parts_of(self.bridge.queue).registry.knows
+            names = [name for name in new if self.runs_tasks or not knows(job_name(name))]
+            self.bridge.register([self._job(name, new[name]) for name in names])
             self._registered |= new
 
     def _job(self, name: str, task: Task) -> tasks.Task:
-        conf = self._app.conf
+        conf = self.app.conf
         polls = name == CHORD_UNLOCK  # it runs once a second, so any worker's death may hit it
         queue = getattr(task, "queue", None)
         acks_on_timeout = not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout)
+        runs_in_worker = self.pool in IN_THREADS or (self.pool == "solo" and self._command is not None)
         options = {
             "queue": getattr(queue, "name", queue) or conf.task_default_queue,
             "on_worker_lost": None if task.acks_late or polls else "fail",
             "timeout": task.time_limit or conf.task_time_limit or None,
             "fail_on_timeout": acks_on_timeout is not False,
-            "isolated": None if self._uses("thread", "gevent", "eventlet") else True,
+            "isolated": None if runs_in_worker else True,
         }
         function = getattr(task, "__wrapped__", task.run)  # without the wrapper of `autoretry_for`
-        job = self.bridge.task(name, function, partial(self._runner.run, task), options)
+        run = refuse_batched if is_batched(task) else self._runner.run
+        job = self.bridge.task(name, function, partial(run, task), options)
         job.is_wrapped = bool(trace.task_has_custom(task, "__call__"))
         job.is_repeated_after_crash = bool(task.reject_on_worker_lost or polls)
         return job
 
-    def _uses(self, *pools: str) -> bool:
-        return any(pool in str(self._app.conf.worker_pool) for pool in pools)
+    # --- processes
+
+    def describe(self) -> Mapping[str, Any]:
+        return {
+            "hostname": self._worker.hostname,
+            "pid": os.getpid(),
+            "pool": self.pool,
+            "concurrency": self._worker.concurrency,
+            "tasks": sorted(self.app.tasks),
+        }
+
+    @contextmanager
+    def before_fork(self, process: tasks.Process, /) -> Iterator[None]:
+        self._prepare(process)
+        self._forks = True
+        try:
+            with self._as_own_worker(process):
+                self.load()  # the receivers of the signals may have added tasks
+                yield
+        finally:
+            self._forks = False
 
     @contextmanager
     def serving(self, process: tasks.Process, /) -> Iterator[None]:
-        app = self._app
-        worker = self._worker
-        check_settings(app)
-        trace.setup_worker_optimizations(app, worker.hostname)
+        if isinstance(process.setup, CommandSetup) and self._command is None:
+            self.set_command(process.setup)
+        self._prepare(process)
         with ExitStack() as stack:
             stack.enter_context(self._serving.using(partial(closing, self._interruptions)))
             if process.kind != "test":
-                worker.concurrency = process.concurrency
-                worker.pool_cls = app.conf.worker_pool
                 # This forbids result.get() in the whole process, which an embedded worker must not do to its host.
-                if threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet"):
+                if threading.current_thread() is threading.main_thread() and self.pool not in ("gevent", "eventlet"):
                     stack.enter_context(denied_join_result())
-                stack.enter_context(self._as_child() if process.kind == "child" else self._as_worker())
+                stack.enter_context(self._signalling(process))
             yield
-
-    @contextmanager
-    def _as_worker(self) -> Iterator[None]:
-        app = self._app
-        worker = self._worker
-        self._check_worker_settings()
-        options = {"concurrency": worker.concurrency}
-        signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options=options)
-        app.loader.init_worker()
-        with logging_set_up(app, is_child=False):
-            signals.worker_init.send(sender=worker)
-            signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
-            try:
-                yield
-            finally:
-                app.loader.shutdown_worker()
-                signals.worker_shutdown.send(sender=worker)
-
-    @contextmanager
-    def _as_child(self) -> Iterator[None]:
-        self._app.loader.init_worker()
-        self._app.loader.init_worker_process()
-        with logging_set_up(self._app, is_child=True):
-            signals.worker_process_init.send(sender=self._worker.hostname)
-            try:
-                yield
-            finally:
-                signals.worker_process_shutdown.send(sender=self._worker.hostname, pid=os.getpid(), exitcode=0)
 
     def claiming(self) -> AbstractContextManager[None]:
-        return self._claiming.using(self._ready)
+        if self._worker.consumer is not None:
+            self._worker.consumer.announce_ready()
+            return nullcontext()
+        return self._claiming.using(partial(as_ready_worker, self._worker))
 
-    @contextmanager
-    def _ready(self) -> Iterator[None]:
-        signals.worker_ready.send(sender=self._worker)
-        try:
-            yield
-        finally:
-            signals.worker_shutting_down.send(sender=self._worker.hostname, sig="SIGTERM", how="Warm", exitcode=0)
+    def _prepare(self, process: tasks.Process) -> None:
+        check_settings(self.app)
+        trace.setup_worker_optimizations(self.app, self._worker.hostname)
+        if process.kind != "test":
+            self._worker.concurrency = process.concurrency
+            self._worker.pool_cls = self.app.conf.worker_pool
 
-    def slot(self) -> AbstractContextManager[None]:
-        return nullcontext()
+    def _signalling(self, process: tasks.Process) -> AbstractContextManager[None]:
+        if process.kind == "worker":
+            return nullcontext() if self.is_set_up else self._as_own_worker(process)
+        if self._command is not None:
+            return as_child_of_command(self._worker, self._command, process.child_index)
+        return as_child(self._worker, is_forked=self._forks)
 
-    def _check_worker_settings(self) -> None:
-        app = self._app
-        if app.conf.worker_send_task_events:
-            raise NotConfigured(f"worker_send_task_events: {NO_EVENTS}")
-        if app.steps["worker"] - {NoWorker} or app.steps["consumer"]:
-            raise NotConfigured(
-                "sqlqueue's workers run no bootsteps: connect to the signals worker_ready and worker_shutdown instead"
-            )
-        for setting, option in WITHOUT_EFFECT.items():
-            if app.conf.get(setting):
-                log.warning("Celery's setting %s has no effect here: see %s of «sqlqueue work»", setting, option)
-        if self._beat is not None and app.conf.beat_cron_starting_deadline is not None:
-            log.warning(
-                "with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, "
-                "whatever the setting's value"
-            )
-        has_init_receivers = signals.worker_init.receivers or signals.celeryd_init.receivers
-        if has_init_receivers and not self._uses("thread", "gevent", "eventlet"):
-            log.warning(
-                "tasks run in new processes, which inherit nothing from worker_init and celeryd_init: "
-                "set up what they need in worker_process_init"
-            )
+    def _as_own_worker(self, process: tasks.Process) -> AbstractContextManager[None]:
+        app = self.app
+        check_any_worker(app, has_schedules=self.has_schedules, wants_events=app.conf.worker_send_task_events)
+        check_own_worker(app, process, pool=self.pool, forks=self._forks)
+        for problem in consumer_extensions(app, self.own_tasks()):
+            log.warning("%s", problem)
+        return as_worker(self._worker)

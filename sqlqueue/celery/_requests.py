@@ -36,6 +36,8 @@ class WorkerInfo:
     hostname: str
     concurrency: int = 1
     pool_cls: object = None
+    consumer: Any = None
+    """Under `celery worker`, the object that is in the place of Celery's consumer."""
 
 
 def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTask) -> tuple[Any, list[bool]]:

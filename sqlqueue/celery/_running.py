@@ -86,7 +86,7 @@ class Runner:
                 "eta": request.eta,
             }
             strategy.logger.info(trace.LOG_RECEIVED, about, extra={"data": about})
-        signals.task_received.send(sender=self._worker, request=request)
+        signals.task_received.send(sender=self._worker.consumer or self._worker, request=request)
         request.on_accepted(os.getpid(), time.monotonic())
         message = request.id, request.args, request.kwargs, request.request_dict
         tracing = partial(trace.trace_task, task, *message, app=self._app, hostname=request.hostname)

@@ -19,6 +19,7 @@ from itertools import pairwise
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from .._consumer.deliveries import check_queues
 from .._jobs.extras import install_command
@@ -33,9 +34,10 @@ from .._worker.worker import settings_of
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
 from .app import Failure, Program, WrongUsage, load_jobs, main, open_whole_queue, split_list, takes_app, tell
+from .forks import forking, preparing_forks
 from .logs import log_to_stderr, use_json
 
-__all__ = ["work"]
+__all__ = ["metrics_served", "work"]
 
 MAX_PROCESSES = 256
 RELOAD_SHUTDOWN_TIMEOUT = 5.0
@@ -115,6 +117,9 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
 @click.option(
     "--isolated", is_flag=True, help="Run every handler in a child process, which a timeout or a cancellation kills."
 )
+@click.option(
+    "--fork", is_flag=True, help="Fork child processes after the import, so that they share its memory. Needs Linux."
+)
 @click.option("--reload", is_flag=True, help="Restart when a Python file changes. For development.")
 @click.option("--lease", type=DURATION, help="If this worker dies, its jobs run again after this time.  [default: 60]")
 @click.option("--once", is_flag=True, help="Run at most one job.")
@@ -168,6 +173,7 @@ def work(
     metrics_port: int | None,
     processes: int | None,
     reload: bool,
+    fork: bool,
     **options: Any,
 ) -> None:
     """
@@ -181,6 +187,11 @@ def work(
 
     A DURATION is a number of seconds, or has units as in 1h30m. A SIZE is a number of MiB, or has a unit as in 2G.
     """
+    context = click.get_current_context()
+    if context.get_parameter_source("concurrency") is ParameterSource.DEFAULT:
+        del options["concurrency"]  # the application's library may have another default
+    if fork:
+        context.with_resource(preparing_forks(has_metrics=metrics_port is not None))
     if once:
         conflicting = {"--max-jobs": options["max_jobs"], "--processes": processes, "--reload": reload or None}
         for name, value in conflicting.items():
@@ -192,7 +203,7 @@ def work(
     options["queues"] = _parse_queues(queues)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
-    app = _Application(dict(click.get_current_context().obj), imports, verbose, has_metrics=metrics_port is not None)
+    app = _Application(dict(context.obj), imports, verbose, has_metrics=metrics_port is not None, forks=fork)
     supervises = processes is not None or reload
     # A supervisor needs the application only for metrics.
     queue = Queue() if supervises and metrics_port is None else app.load()
@@ -202,8 +213,8 @@ def work(
         sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, metrics_port=metrics_port))
     worker = app.worker(queue, options)
     isolates = worker.isolated or _has_isolated_jobs(worker.queue)
-    with app.logging(), _serving_metrics(worker.queue, metrics_port, has_children=isolates):
-        exit_code = worker.run()
+    with app.logging(), app.forking(worker) as run, metrics_served(worker.queue, metrics_port, has_children=isolates):
+        exit_code = run()
     _exit_if_cut_short(exit_code)
 
 
@@ -222,6 +233,7 @@ class _Application:
     imports: Sequence[str]
     verbose: bool
     has_metrics: bool
+    forks: bool
 
     def load(self) -> Queue:
         # Without the variable, do not import the client yet: the application may still choose its mode.
@@ -235,7 +247,16 @@ class _Application:
         return queue
 
     def worker(self, queue: Queue, options: dict[str, Any]) -> Worker:
+        for library in parts_of(queue).registry.libraries:
+            if concurrency := library.default_concurrency():
+                options = {"concurrency": concurrency} | options
         return Worker(queue, queue_factory=self.load_in_child, **options)
+
+    def forking(self, worker: Worker) -> AbstractContextManager[Callable[[], int]]:
+        """
+        Enter it before any thread starts. It gives the function that runs the worker.
+        """
+        return forking(worker) if self.forks else nullcontext(worker.run)
 
     def set_up_child(self) -> None:
         if self.common_options["as_json"]:
@@ -276,7 +297,7 @@ def _supervise(
         for listener in listeners.kinds[type(event)]:
             listener(event)
 
-    with app.logging(), _serving_metrics(queue, metrics_port, has_children=True, runs_jobs=False):
+    with app.logging(), metrics_served(queue, metrics_port, has_children=True, runs_jobs=False):
         work = partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds))
         group = Group(settings, processes, queue.shards, work, count, reloads=reload)
         with _watching_files(group.reload) if reload else nullcontext():
@@ -303,8 +324,9 @@ def _work_in_group(
             channel.send(Shards(queue.shards))
             return
         worker = app.worker(queue, options)
-        with app.logging(), Reporter(channel, worker, parts_of(worker.queue).listeners, forwarded):
-            exit_code = worker.run()
+        listeners = parts_of(worker.queue).listeners
+        with app.logging(), app.forking(worker) as run_worker, Reporter(channel, worker, listeners, forwarded):
+            exit_code = run_worker()
         _exit_if_cut_short(exit_code)
 
     program = Program(callback=run, invoke_without_command=True)  # turns errors into one line
@@ -339,7 +361,7 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
         thread.join()
 
 
-def _serving_metrics(
+def metrics_served(
     queue: Queue, port: int | None, *, has_children: bool, runs_jobs: bool = True
 ) -> AbstractContextManager[None]:
     if port is None:

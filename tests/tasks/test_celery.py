@@ -435,7 +435,6 @@ def test_pickle_is_refused(app, queue):
         (lambda app: app.control.revoke("id", destination=["one"]), "leave out the destination"),
         (lambda app: app.control.revoke("id", terminate=True, signal="SIGUSR1"), "soft_time_limit"),
         (lambda app: app.events.Receiver(app.connection()).capture(limit=1), "sqlqueue web"),
-        (lambda app: app.WorkController(pool="solo"), "sqlqueue work"),
         (lambda app: app.conf.update(task_send_sent_event=True) or app.send_task("any"), "sqlqueue web"),
         (lambda app: app.conf.update(task_protocol=1) or app.send_task("any"), "version 2"),
     ],
@@ -452,20 +451,8 @@ def test_the_rpc_backend_is_refused(app, queue):
         app.send_task("any")
 
 
-def test_a_worker_refuses_events_and_bootsteps_and_names_settings_without_effect(app, queue, caplog):
-    app.conf.update(worker_send_task_events=True, worker_max_tasks_per_child=100)
-    with pytest.raises(NotConfigured, match="worker_send_task_events"):
-        work_off_in_threads(queue)
-    app.conf.worker_send_task_events = False
-    work_off_in_threads(queue)
-    assert "worker_max_tasks_per_child has no effect" in caplog.text
-    app.steps["consumer"].add(object)
-    with pytest.raises(NotConfigured, match="bootsteps"):
-        work_off_in_threads(queue)
-
-
 def test_attach_checks_its_arguments(app, queue, make_app):
-    for arguments, error in [((app, Queue()), RegistrationError), ((make_app(), queue), RegistrationError), ((queue, app), OptionError)]:
+    for arguments, error in [((app, Queue()), RegistrationError), ((queue, app), OptionError)]:
         with pytest.raises(error):
             attach(*arguments)
     with pytest.raises(OptionError, match="first_priority"):

@@ -35,7 +35,7 @@ __all__ = ["serve"]
 
 
 def serve(
-    worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel
+    process: Process, loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel
 ) -> None:
     try:
         queue = loader.load()
@@ -49,7 +49,7 @@ def serve(
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
     link.shard = app.database.shard
-    link.worker = worker
+    link.worker = process.worker
     app.database.start_watching()
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
@@ -59,7 +59,7 @@ def serve(
         queue,
         in_main_thread(SimpleQueue()),
         closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop,
-        entering(library.serving(Process("child", worker)) for library in app.registry.libraries),
+        entering(library.serving(process) for library in app.registry.libraries),
         contextlib.suppress(EOFError),
     ):
         channel.send(Loaded())

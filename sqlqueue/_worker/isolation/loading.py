@@ -1,5 +1,5 @@
 """
-How a child process gets the worker's queue: it imports the application again.
+How a child process gets the worker's queue: it inherits it from a fork, or imports the application again.
 """
 
 from __future__ import annotations
@@ -37,6 +37,8 @@ class QueueLoader:
     main: dict[str, str]
     """Where that script is, if it is needed."""
     shard: str | None
+    inherited: ClassVar[Queue | None] = None
+    """The worker's queue, if this process is a fork of the worker."""
     is_loading: ClassVar[bool] = False
     """This process is a child, and is importing the application."""
 
@@ -64,7 +66,13 @@ class QueueLoader:
                 return cls(factory, {}, shard)
         return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {}, shard)
 
+    @classmethod
+    def of_fork(cls) -> QueueLoader:
+        return cls(b"", {}, None)
+
     def load(self) -> Queue:
+        if QueueLoader.inherited is not None:
+            return QueueLoader.inherited
         QueueLoader.is_loading = True
         name = self.main.get("init_main_from_name", "")
         if name.endswith(".__main__"):  # multiprocessing would skip such a module

@@ -5,6 +5,7 @@ The child processes of a worker.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import threading
 import time
@@ -15,6 +16,7 @@ from ..._database import database_of, first_line
 from ..._database.dialects.orphans import end_marked
 from ..._jobs.faults import SETUP_RETRY_DELAY
 from ..._jobs.outcomes import RETURNED, Outcome, Status
+from ..._jobs.tasks import Process
 from ..._queue import QueueParts
 from ..._runs.handler_run import Host
 from ..._runs.held_job import HeldJob
@@ -33,6 +35,11 @@ __all__ = ["ChildPool"]
 
 LOAD_SECONDS = 300.0
 NO_CHILD = Outcome(Status.RELEASED, SETUP_RETRY_DELAY, note="there was no process for it")
+
+
+class _Child(ChildProcess):
+    index = 0
+    jobs = 0
 
 
 class ChildPool:
@@ -59,8 +66,10 @@ class ChildPool:
         self._isolates_all = settings.isolated
         self._max_memory = settings.max_child_memory or settings.max_memory
         self._guard = threading.Lock()
-        self._idle: list[ChildProcess] = []
-        self._busy: dict[HeldJob, ChildProcess] = {}
+        self._idle: list[_Child] = []
+        self._busy: dict[HeldJob, _Child] = {}
+        self._hosting = settings.hosting
+        self._indexes: set[int] = set()
         self._is_closed = False
 
     def is_isolated(self, name: str) -> bool:
@@ -83,13 +92,24 @@ class ChildPool:
             raise OptionError("isolated jobs need a POSIX system")
         self._find_loader()
 
+    def start_idle(self, host: Host) -> None:
+        with contextlib.suppress(OSError, RegistrationError):  # the first job tries again, and reports the error
+            child = self._start(host)
+            if child is None:
+                return
+            with self._guard:
+                if not self._is_closed:
+                    self._idle.append(child)
+                    return
+            self._dismiss([child])
+
     def run(self, held: HeldJob, host: Host) -> Outcome:
         """
         Run a job in a child, and wait for it.
         """
         held.interrupt = partial(self._kill, held.lease)
         try:
-            child = self._take_idle(held) or self._start(held, host)
+            child = self._take_idle(held) or self._start_busy(held, host)
         except OSError as error:
             message = "job %d (%s) waits, as no process could be started for it: %s"
             log.error(message, *held.label, error, job=held.delivery)
@@ -101,6 +121,7 @@ class ChildPool:
             return RETURNED
         run = IsolatedRun(self._app, child, held, host)
         if held.may_start and held.begin():
+            child.jobs += 1
             outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds)
         else:
             outcome = RETURNED
@@ -108,12 +129,13 @@ class ChildPool:
             self._end_transaction(held)
         with self._guard:
             del self._busy[held]
-            if not (child.is_killed or run.is_too_large or self._is_closed):
+            is_spent = run.is_too_large or child.jobs == self._hosting.max_child_jobs
+            if not (child.is_killed or is_spent or self._is_closed):
                 self._idle.append(child)
                 return outcome
         if run.is_too_large:
             log.info("child process %d uses more than %d MiB and is replaced", child.pid, self._max_memory)
-        _dismiss([child])
+        self._dismiss([child])
         return outcome
 
     def close(self) -> None:
@@ -124,7 +146,7 @@ class ChildPool:
             busy = list(self._busy)
             for child in self._busy.values():
                 child.kill()
-        _dismiss(idle)
+        self._dismiss(idle)
         until = time.monotonic() + EXIT_SECONDS
         # Give the slots time to end the transactions of the killed children.
         while any(held in self._busy for held in busy) and time.monotonic() < until:
@@ -148,7 +170,7 @@ class ChildPool:
                 if held.lease == lease:
                     child.kill()
 
-    def _take_idle(self, held: HeldJob) -> ChildProcess | None:
+    def _take_idle(self, held: HeldJob) -> _Child | None:
         with self._guard:
             while self._idle:
                 child = self._idle.pop()
@@ -156,22 +178,46 @@ class ChildPool:
                     self._busy[held] = child
                     return child
                 child.close()
+                self._indexes.discard(child.index)
         return None
 
-    def _start(self, held: HeldJob, host: Host) -> ChildProcess | None:
+    def _start_busy(self, held: HeldJob, host: Host) -> _Child | None:
+        child = self._start(host)
+        if child is not None:
+            with self._guard:
+                self._busy[held] = child
+        return child
+
+    def _start(self, host: Host) -> _Child | None:
         """
         Start a child. Returns None if the worker stops before the child has loaded the application.
         """
-        target = partial(serve, self._worker, self._find_loader(), logger_levels(), self._max_memory)
-        child = ChildProcess(target, "sqlqueue isolated")
+        hosting = self._hosting
+        with self._guard:
+            index = next(number for number in itertools.count() if number not in self._indexes)
+            self._indexes.add(index)
         with contextlib.ExitStack() as unless_loaded:
+            unless_loaded.callback(self._indexes.discard, index)
+            if hosting.before_child is not None:
+                hosting.before_child()
+            process = Process("child", self._worker, child_index=index, setup=hosting.child_setup)
+            target = partial(serve, process, self._find_loader(), logger_levels(), self._max_memory)
+            child = _Child(target, "sqlqueue isolated", hosting.fork)
+            child.index = index
             unless_loaded.callback(child.close)
             if not _await_loading(child, host):
                 return None
             unless_loaded.pop_all()
-        with self._guard:
-            self._busy[held] = child
         return child
+
+    def _dismiss(self, children: list[_Child]) -> None:
+        until = time.monotonic() + EXIT_SECONDS
+        for child in children:
+            child.channel.close()
+        for child in children:
+            child.wait(until - time.monotonic())
+            child.close()
+            self._indexes.discard(child.index)
 
 
 def _await_loading(child: ChildProcess, host: Host) -> bool:
@@ -188,12 +234,3 @@ def _await_loading(child: ChildProcess, host: Host) -> bool:
     if loaded.error is not None:
         raise (RegistrationError if loaded.is_permanent else ChildProcessError)(loaded.error)
     return True
-
-
-def _dismiss(children: list[ChildProcess]) -> None:
-    until = time.monotonic() + EXIT_SECONDS
-    for child in children:
-        child.channel.close()
-    for child in children:
-        child.wait(until - time.monotonic())
-        child.close()

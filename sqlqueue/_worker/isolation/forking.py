@@ -1,0 +1,147 @@
+"""
+The main function of the template process, and the first and last steps of a forked child. See `template.py`.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import logging
+import multiprocessing
+import os
+import selectors
+import signal
+import socket
+import sys
+import traceback
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any
+
+from ..._queue import Queue
+from ..._telemetry.tracing import flush_before_exit
+from .. import child_process
+from ..channel import Channel
+from .loading import QueueLoader
+
+__all__ = ["fork_and_run", "serve_requests"]
+
+FILES_OF_A_REQUEST = 4
+CAUGHT = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGCHLD")
+"""Some platforms signal every process of a service. The template ends only with its worker."""
+
+
+def fork_and_run(call: Callable[[], object], *, closing: Iterable[socket.socket | Channel]) -> int:
+    """
+    Run a function in a fork that leads a new session, and return its pid.
+
+    The fork never returns from here, or it would leave the `with` blocks of the worker.
+    """
+    _flush_output()
+    if pid := os.fork():
+        return pid
+    code = 1
+    try:
+        os.setsid()
+        for file in closing:
+            file.close()
+        call()
+        code = 0
+    except SystemExit as exit:
+        code = exit.code if isinstance(exit.code, int) else 1
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        _flush_output()
+        os._exit(code)
+
+
+def serve_requests(requests: socket.socket, queue: Queue) -> None:
+    QueueLoader.inherited = queue
+    atexit._clear()  # noqa: SLF001  # these handlers would delete the worker's pid file and temporary directories
+    with contextlib.suppress(EOFError):
+        _Forker(requests).run()
+
+
+class _Forker:
+    """
+    Forks a child for each request. A request brings a status socket, which gets the child's pid and then its exit code.
+    """
+
+    def __init__(self, requests: socket.socket) -> None:
+        self._requests = requests
+        self._statuses: dict[int, Channel] = {}
+        self._running: set[int] = set()
+        self._signals, self._signal_writer = socket.socketpair()
+        self._signal_writer.setblocking(False)
+        signal.set_wakeup_fd(self._signal_writer.fileno())
+        for name in CAUGHT:
+            signal.signal(getattr(signal, name), lambda number, frame: None)
+        self._selector = selectors.PollSelector()
+        self._selector.register(requests, selectors.EVENT_READ, self._fork)
+        self._selector.register(self._signals, selectors.EVENT_READ, self._report_exits)
+
+    def run(self) -> None:
+        while True:
+            for key, _ in self._selector.select():
+                key.data()
+
+    def _fork(self) -> None:
+        _, received, _, _ = socket.recv_fds(self._requests, 1, FILES_OF_A_REQUEST)
+        if not received:
+            raise EOFError
+        status = Channel(socket.socket(fileno=received[0]))
+        files = received[1:]
+        sockets = (self._requests, self._signals, self._signal_writer)
+        try:
+            pid = fork_and_run(partial(_be_child, files), closing=[*sockets, *self._statuses.values(), status])
+        except OSError as error:
+            status.send(error)
+            status.close()
+            return
+        finally:
+            for file in files:
+                os.close(file)
+        self._statuses[pid] = status
+        self._running.add(pid)
+        self._selector.register(status, selectors.EVENT_READ, partial(self._forget, pid))
+        status.send(pid)
+
+    def _report_exits(self) -> None:
+        self._signals.recv(4096)
+        for pid in list(self._running):
+            if ended := os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                self._running.remove(pid)
+                self._statuses[pid].send(ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status)
+
+    def _forget(self, pid: int) -> None:
+        """
+        Free the pid of a child whose status socket the worker has closed.
+        """
+        status = self._statuses.pop(pid)
+        self._selector.unregister(status)
+        status.close()
+        self._running.discard(pid)
+        os.kill(pid, signal.SIGKILL)
+        os.waitpid(pid, 0)
+
+
+def _be_child(files: Sequence[int]) -> None:
+    signal.set_wakeup_fd(-1)
+    for name in CAUGHT:
+        signal.signal(getattr(signal, name), signal.SIG_DFL)
+    # As in a fork by multiprocessing, this runs the hooks by which libraries drop their parent's connections, and waits
+    # for threads at the end. `start()` cannot be used, because it would free the pids of other children.
+    process: Any = multiprocessing.Process(target=child_process.main, args=(list(sys.path), *files))
+    code = process._bootstrap()  # noqa: SLF001  # see above
+    atexit._run_exitfuncs()  # noqa: SLF001  # `os._exit` skips the handlers that this child has registered
+    flush_before_exit()
+    logging.shutdown()
+    sys.exit(code)
+
+
+def _flush_output() -> None:
+    for stream in (sys.stdout, sys.stderr, sys.__stdout__):
+        if stream is not None:
+            with contextlib.suppress(Exception):  # the application may have closed or replaced it
+                stream.flush()

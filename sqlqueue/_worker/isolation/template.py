@@ -1,0 +1,162 @@
+"""
+The template: a copy of the worker from before its first thread and connection. It runs no job, and only forks children.
+
+A fork of the running worker would copy the locks that its threads hold. This file is the worker's side, and
+`forking.py` runs in the template.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import signal
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+from sqlalchemy import Engine, QueuePool
+
+from ..._queue import Queue
+from ..channel import Channel
+from ..child_process import kill_on_hangup, open_lifeline
+from .forking import fork_and_run, serve_requests
+
+__all__ = ["CAN_FORK", "Template"]
+
+CAN_FORK = sys.platform == "linux"
+"""The system libraries of macOS are not safe in a fork, and only Linux kills a busy child when its worker dies."""
+ANSWER_SECONDS = 30.0
+POLL_SECONDS = 0.01
+UNKNOWN_EXIT = 255
+GONE = "the process that forks the children has died"
+
+
+class Template:
+    """
+    Forks this process now. Its children get the queue, and all else that the process has set up so far.
+    """
+
+    def __init__(self, queue: Queue) -> None:
+        self.has_died = False
+        self._is_closed = False
+        self._on_death: Callable[[str], object] = lambda reason: None
+        _close_idle_connections()
+        gc.freeze()  # or each child's first collection would copy the pages that it shares
+        with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
+            self._requests, far = socket.socketpair()
+            ours.enter_context(self._requests).setblocking(True)
+            theirs.enter_context(far).setblocking(True)
+            lifeline = open_lifeline(theirs, ours)
+            self.pid = fork_and_run(partial(serve_requests, far, queue), closing=[self._requests])
+            kill_on_hangup(lifeline, self.pid)
+            self._files = ours.pop_all()
+
+    def watch(self, on_death: Callable[[str], object]) -> None:
+        """
+        Call a function if the template dies. The worker has threads by then, so it cannot make another.
+        """
+
+        def wait() -> None:
+            with contextlib.suppress(OSError):
+                self._requests.recv(1)  # the template never writes here
+            self._note_death()
+
+        self._on_death = on_death
+        threading.Thread(target=wait, name="sqlqueue-template", daemon=True).start()
+
+    def fork(self, files: Sequence[int]) -> ForkedProcess:
+        """
+        Start a child that gets these file descriptors.
+
+        Raises:
+            OSError: the system has refused, or the template does not answer.
+        """
+        near, far = socket.socketpair()
+        status = Channel(near)
+        answer = None
+        with far, contextlib.suppress(OSError, EOFError):
+            socket.send_fds(self._requests, [b"."], [far.fileno(), *files])
+            far.close()
+            answer = status.receive(ANSWER_SECONDS)
+        if isinstance(answer, int):
+            return ForkedProcess(answer, status)
+        status.close()
+        if answer is None:
+            self._note_death()
+        raise answer or ChildProcessError(GONE)
+
+    def close(self) -> None:
+        if self._is_closed:
+            return
+        self._is_closed = True
+        with contextlib.suppress(OSError):  # the application may have waited for all its children
+            if os.waitpid(self.pid, os.WNOHANG) == (0, 0):
+                os.kill(self.pid, signal.SIGKILL)
+                os.waitpid(self.pid, 0)
+        self._files.close()
+
+    def _note_death(self) -> None:
+        if not (self._is_closed or self.has_died):
+            self.has_died = True
+            self._on_death(GONE)
+
+
+class ForkedProcess:
+    """
+    A child of the template, for which the worker cannot wait itself.
+
+    The template reports its exit code, and keeps the zombie until `close`, so that no other process gets its pid.
+    """
+
+    last_frame = b" in _be_child\n"
+
+    def __init__(self, pid: int, status: Channel) -> None:
+        self.pid = pid
+        self._status = status
+        self._code: int | None = None
+
+    def wait(self, timeout: float) -> int | None:
+        until = time.monotonic() + timeout
+        try:
+            if self._code is None:
+                self._code = self._status.receive(timeout)
+        except EOFError:  # the template has died
+            while _is_alive(self.pid):
+                if time.monotonic() >= until:
+                    return None
+                time.sleep(POLL_SECONDS)
+            self._code = UNKNOWN_EXIT
+        return self._code
+
+    def send_signal(self, number: int) -> None:
+        if self._code is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def close(self) -> int:
+        code = self.wait(ANSWER_SECONDS)
+        self._code = UNKNOWN_EXIT if code is None else code
+        self._status.close()
+        return self._code
+
+
+def _is_alive(pid: int) -> bool:
+    try:
+        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2]
+    except OSError:
+        return False
+    return not state.startswith(b"Z")
+
+
+def _close_idle_connections() -> None:
+    """
+    Empty the pools of the application's engines, or all children would share the connections in them.
+    """
+    for engine in gc.get_referrers(Engine):
+        if type(engine) is Engine and isinstance(engine.pool, QueuePool) and engine.pool.checkedin():
+            engine.dispose(close=not engine.dialect.is_async)  # only its event loop could close an async one

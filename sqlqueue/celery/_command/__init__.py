@@ -1,0 +1,42 @@
+"""
+`celery worker` on sqlqueue.
+
+Celery's own worker object reads the flags, sets up logging, sends the signals, runs the bootsteps and handles the
+signals of the process. Two of its components are replaced:
+
+    pool.py        forks the template at the point where Celery would fork its children
+    consumer.py    runs our worker until Celery or that worker wants to end
+    options.py     turns the flags into that worker's options
+    spawning.py    lets a child that is not forked find the application
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ...errors import NotConfigured
+from .._control import check_settings
+from .._differences import check_any_worker, consumer_extensions
+from .._library import CeleryLibrary
+from .consumer import Consumer
+from .options import check_flags, read_setup
+from .pool import pool_like
+
+__all__ = ["hand_over"]
+
+
+def hand_over(controller: Any, library: CeleryLibrary) -> None:
+    """
+    Make Celery's worker object create our pool and our consumer.
+    """
+    check_settings(library.app)
+    check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
+    for problem in consumer_extensions(library.app, library.own_tasks()):
+        raise NotConfigured(problem)
+    check_flags(controller, has_schedules=library.has_schedules)
+    setup = read_setup(controller)
+    consumer = Consumer(controller, library, setup)
+    controller.use_eventloop = False
+    controller.pool_cls = pool_like(controller.pool_cls, consumer.prepare)
+    controller.consumer_cls = consumer.attach
+    controller.wait_for_soft_shutdown = consumer.wait_for_soft_shutdown

@@ -1,0 +1,78 @@
+"""
+From the flags and settings that Celery's worker object has resolved to the options of our worker.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+import billiard
+from celery.utils.text import str_to_list
+
+from ..._execution.gevent_timeouts import threads_are_greenlets
+from ..._queue import Queue
+from ..._telemetry.logs import log
+from ..._worker.isolation.template import CAN_FORK
+from ...cli.hosted import HostedWorker, native_queues
+from ...errors import NotConfigured
+from .._processes import FLAGS, CommandSetup
+from .spawning import queue_factory
+
+__all__ = ["check_flags", "make_worker", "read_setup"]
+
+POOLS = ("prefork", "solo", "thread", "gevent")
+MAX_CONCURRENCY = 1000
+
+
+def check_flags(controller: Any, *, has_schedules: bool) -> None:
+    if controller.options.get("beat") and has_schedules:
+        raise NotConfigured("with schedules=True the workers fire beat_schedule, so -B would send each task twice")
+    if controller.options.get("autoscale"):
+        log.warning("--autoscale starts children as they are needed, up to its maximum, but does not end idle ones")
+
+
+def read_setup(controller: Any) -> CommandSetup:
+    pool = controller.pool_cls.__module__.removeprefix("celery.concurrency.")
+    if pool not in POOLS:
+        raise NotConfigured(f"sqlqueue cannot run tasks in the pool {pool}: use prefork, threads, solo or gevent")
+    if pool == "gevent" and not threads_are_greenlets():
+        raise NotConfigured("the pool gevent needs the flag -P gevent, by which Celery patches Python early enough")
+    methods = {getattr(controller, "pool_start_method", "fork"), billiard.get_start_method()}
+    forks = pool == "prefork" and methods == {"fork"} and CAN_FORK and not threads_are_greenlets()
+    return CommandSetup(controller.hostname, pool, controller.time_limit, controller.soft_time_limit, forks)
+
+
+def make_worker(controller: Any, queue: Queue, setup: CommandSetup) -> HostedWorker:
+    options: dict[str, Any] = {"concurrency": 1 if setup.pool == "solo" else _concurrency(controller)}
+    if kibibytes := controller.max_memory_per_child:
+        options["max_child_memory"] = math.ceil(int(kibibytes) / 1024)
+    if not _retries_at_start(controller.app.conf):
+        options["wait_for_database"] = 0
+    if not setup.forks:
+        options["queue_factory"] = queue_factory(controller.app)
+    return HostedWorker(queue, _queues(controller, queue), node=setup.hostname, **options)
+
+
+def _concurrency(controller: Any) -> int:
+    wanted = int(controller.max_concurrency or controller.concurrency)
+    if wanted > MAX_CONCURRENCY:
+        log.warning("one worker runs at most %d tasks at once, not %d: start more workers", MAX_CONCURRENCY, wanted)
+    return min(wanted, MAX_CONCURRENCY)
+
+
+def _retries_at_start(conf: Any) -> bool:
+    retries = conf.broker_connection_retry_on_startup
+    return bool(conf.broker_connection_retry if retries is None else retries)
+
+
+def _queues(controller: Any, queue: Queue) -> list[str]:
+    """
+    The queues that Celery would consume. Without `-Q`, also those of native jobs.
+    """
+    names = list(controller.app.amqp.queues.consume_from)
+    flags = getattr(controller, FLAGS, {})
+    if not flags.get("queues"):
+        left_out = {*names, *str_to_list(flags.get("exclude_queues") or [])}
+        names += [name for name in native_queues(queue) if name not in left_out]
+    return names

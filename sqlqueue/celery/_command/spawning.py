@@ -1,0 +1,41 @@
+"""
+How a child of `celery worker` that is not forked finds the application: as the command has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import click
+from celery.app.utils import find_app
+
+from celery import Celery
+
+from ..._queue import Queue
+from ...errors import RegistrationError
+from .._differences import OWN_STEP
+
+__all__ = ["queue_factory"]
+
+
+def queue_factory(app: Celery) -> Callable[[], Queue] | None:
+    """
+    Returns None without `-A`, as under `app.worker_main()`. Then the queue has to be a global variable.
+    """
+    context = click.get_current_context(silent=True)
+    path = None if context is None else context.find_root().params.get("app")
+    if not isinstance(path, str):
+        return None
+    return partial(_load, path, [module for module in app.conf.include if module != "__main__"])
+
+
+def _load(path: str, modules: Sequence[str]) -> Queue:
+    app = find_app(path)
+    app.conf.include = tuple(modules)
+    app.loader.init_worker()
+    for step in app.steps["worker"]:
+        if str(step) == OWN_STEP:
+            queue: Queue = step.choose_application()
+            return queue
+    raise RegistrationError(f"importing {path} does not attach it to a queue")

@@ -1,0 +1,143 @@
+"""
+What a starting worker says about the parts of an application's configuration that it does not honour.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Iterable, Iterator
+from typing import NoReturn
+
+from celery.app.defaults import DEFAULTS
+from celery.utils.imports import symbol_by_name
+from celery.worker import strategy
+
+from celery import Celery, Task, signals
+
+from .._jobs.tasks import Process
+from .._telemetry.logs import log
+from ..errors import NotConfigured
+from ._control import NO_EVENTS
+
+__all__ = [
+    "IN_THREADS",
+    "OWN_STEP",
+    "check_any_worker",
+    "check_own_worker",
+    "consumer_extensions",
+    "is_batched",
+    "refuse_batched",
+]
+
+OWN_STEP = "sqlqueue.celery.HandOver"
+IN_THREADS = ("thread", "gevent", "eventlet")
+USE_CELERY = "run «celery worker» instead"
+NO_BATCHES = (
+    "the task {} uses celery-batches, which needs Celery's consumer: "
+    "register a @queue.chunked job of the same name, which gets its calls in lists"
+)
+NEVER_SENT = {
+    "task_unknown": "such a task ends in the failed table",
+    "task_rejected": "a message that cannot be read ends in the failed table",
+}
+SETTINGS_OF_THE_COMMAND = (
+    "worker_autoscale",
+    "worker_direct",
+    "worker_log_color",
+    "worker_log_datefmt",
+    "worker_log_format",
+    "worker_max_memory_per_child",
+    "worker_max_tasks_per_child",
+    "worker_redirect_stdouts_level",
+    "worker_soft_shutdown_timeout",
+    "worker_task_log_datefmt",
+    "worker_task_log_format",
+)
+SIGNALS_OF_THE_COMMAND = ("heartbeat_sent", "worker_before_create_process")
+
+
+def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) -> None:
+    """
+    Refuse or report what needs a broker or Celery's consumer.
+    """
+    if steps := ", ".join(sorted(map(str, app.steps["consumer"]))):
+        raise NotConfigured(
+            f"there is no broker, so the consumer bootsteps cannot run ({steps}): "
+            'add them to app.steps["worker"], or consume other messages in a separate process'
+        )
+    if wants_events:
+        log.warning("worker_send_task_events and -E have no effect: %s", NO_EVENTS)
+    for name, instead in NEVER_SENT.items():
+        if getattr(signals, name).receivers:
+            log.warning("Celery's signal %s is never sent: %s", name, instead)
+    if has_schedules and app.conf.beat_cron_starting_deadline is not None:
+        log.warning(
+            "with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, "
+            "whatever the setting's value"
+        )
+
+
+def consumer_extensions(app: Celery, tasks: Iterable[Task]) -> Iterator[str]:
+    """
+    Describe the application's code that only Celery's consumer would call.
+    """
+    if app.conf.worker_consumer != DEFAULTS["worker_consumer"]:
+        yield "worker_consumer: sqlqueue takes the place of Celery's consumer, so remove this setting"
+    for task in tasks:
+        if is_batched(task):
+            yield NO_BATCHES.format(task.name)
+        elif symbol_by_name(task.Strategy) is not strategy.default:
+            yield f"the Strategy of the task {task.name} needs Celery's consumer: move its work into a Request class"
+
+
+def is_batched(task: Task) -> bool:
+    return any(base.__module__.startswith("celery_batches") for base in task.__class__.__mro__)
+
+
+def refuse_batched(task: Task, stored: object) -> NoReturn:
+    raise NotConfigured(NO_BATCHES.format(task.name))
+
+
+def check_own_worker(app: Celery, process: Process, *, pool: str, forks: bool) -> None:
+    """
+    Refuse or report what `celery worker` honours, and `sqlqueue work` or a `Worker` does not.
+    """
+    if any(str(step) != OWN_STEP for step in app.steps["worker"]):
+        raise NotConfigured(f"this worker runs no bootsteps: {USE_CELERY}")
+    for difference in _differences(app, process, pool, forks):
+        log.warning("%s. For Celery's behaviour, %s", difference, USE_CELERY)
+
+
+def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Iterator[str]:
+    conf = app.conf
+    if conf.worker_concurrency and str(conf.worker_concurrency) != str(process.concurrency):
+        yield f"Celery's setting worker_concurrency has no effect here: --concurrency is {process.concurrency}"
+    if pool == "solo":
+        yield f"the pool solo runs tasks in child processes here, {process.concurrency} at a time"
+    elif pool not in ("prefork", *IN_THREADS):
+        log.warning("the pool %s is not used: tasks run in child processes, as with prefork", conf.worker_pool)
+    for setting in SETTINGS_OF_THE_COMMAND:
+        if conf.get(setting) not in (None, DEFAULTS.get(setting)):
+            yield f"Celery's setting {setting} has no effect here"
+    for name in SIGNALS_OF_THE_COMMAND:
+        if getattr(signals, name).receivers:
+            yield f"Celery's signal {name} is not sent here"
+    if not forks and pool not in IN_THREADS and _has_init_receivers():
+        yield "without --fork, tasks run in new processes, which inherit nothing from worker_init and celeryd_init"
+    if not process.has_weights and (len(process.queues) > 1 or (not process.queues and _has_several_queues(app))):
+        yield "queues without weights do not take turns here, so a backlog in one delays the others"
+
+
+def _has_init_receivers() -> bool:
+    """
+    Whether the init signals have receivers besides ours and Celery's fix-up for Django, which each child gets anyway.
+    """
+    references = [entry[1] for signal in (signals.worker_init, signals.celeryd_init) for entry in signal.receivers]
+    receivers = [reference() if isinstance(reference, weakref.ref) else reference for reference in references]
+    modules = [str(getattr(receiver, "__module__", "")) for receiver in receivers if receiver is not None]
+    return not all(module.startswith(("celery.fixups.", "sqlqueue.")) for module in modules)
+
+
+def _has_several_queues(app: Celery) -> bool:
+    named = {getattr(task, "queue", None) for task in app.tasks.values()} - {None, app.conf.task_default_queue}
+    return bool(named or app.conf.task_routes or len(app.amqp.queues) > 1)

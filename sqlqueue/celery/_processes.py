@@ -1,0 +1,133 @@
+"""
+The start and the end of the processes that run Celery's tasks.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from typing import NamedTuple
+
+import billiard
+
+from celery import Celery, signals
+
+from ._logs import logging_set_up
+from ._requests import WorkerInfo
+
+__all__ = ["FLAGS", "CommandSetup", "as_child", "as_child_of_command", "as_ready_worker", "as_worker"]
+
+FLAGS = "sqlqueue_flags"
+"""An attribute of Celery's worker object, which itself does not keep `-Q` and `-X`."""
+
+
+def _keep_flags(instance: object = None, options: object = None, **signal: object) -> None:
+    with suppress(AttributeError):  # an application's test may send this signal without a worker
+        setattr(instance, FLAGS, options)
+
+
+signals.celeryd_init.connect(_keep_flags)
+
+
+class CommandSetup(NamedTuple):
+    """
+    What `celery worker` has made of its flags. A child that is not forked learns of them only through this.
+    """
+
+    hostname: str
+    pool: str
+    time_limit: float | None
+    soft_time_limit: float | None
+    forks: bool
+
+
+@contextmanager
+def as_worker(worker: WorkerInfo) -> Iterator[None]:
+    """
+    Send the signals of Celery's worker, for one of our own.
+    """
+    app = worker.app
+    options = {"concurrency": worker.concurrency}
+    signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options=options)
+    app.loader.init_worker()
+    with logging_set_up(app, is_child=False):
+        signals.worker_init.send(sender=worker)
+        signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
+        try:
+            yield
+        finally:
+            app.loader.shutdown_worker()
+            signals.worker_shutdown.send(sender=worker)
+
+
+@contextmanager
+def as_ready_worker(worker: WorkerInfo) -> Iterator[None]:
+    signals.worker_ready.send(sender=worker)
+    try:
+        yield
+    finally:
+        signals.worker_shutting_down.send(sender=worker.hostname, sig="SIGTERM", how="Warm", exitcode=0)
+
+
+@contextmanager
+def as_child(worker: WorkerInfo, *, is_forked: bool) -> Iterator[None]:
+    app = worker.app
+    app.loader.init_worker()
+    if not is_forked:
+        _install_fixups(worker)
+    app.loader.init_worker_process()
+    with nullcontext() if is_forked else logging_set_up(app, is_child=True):
+        signals.worker_process_init.send(sender=worker.hostname)
+        with _announcing_exit(worker):
+            yield
+
+
+@contextmanager
+def as_child_of_command(worker: WorkerInfo, setup: CommandSetup, index: int) -> Iterator[None]:
+    """
+    Set a child up as Celery's prefork pool does, with that pool's own function.
+    """
+    name = f"{'Fork' if setup.forks else 'Spawn'}PoolWorker-{index + 1}"
+    for process in (multiprocessing.current_process(), billiard.current_process()):
+        process.name = name
+        vars(process)["index"] = index  # for %I in --logfile
+    if not setup.forks:
+        os.environ["FORKED_BY_MULTIPROCESSING"] = "1"
+        _install_fixups(worker)
+    _initialize_child(worker.app, worker.hostname)
+    with _announcing_exit(worker):
+        yield
+
+
+def _initialize_child(app: Celery, hostname: str) -> None:
+    from billiard.util import set_pdeathsig
+    from celery.concurrency import prefork
+
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGHUP)}
+    prefork.process_initializer(app, hostname)
+    # The child ends with its worker. Neither the template's death nor a signal to the whole service may end its task.
+    with suppress(OSError):  # not on Linux
+        set_pdeathsig(0)
+    for number, handler in handlers.items():
+        if signal.getsignal(number) is signal.SIG_DFL:
+            signal.signal(number, handler)
+
+
+def _install_fixups(worker: WorkerInfo) -> None:
+    """
+    Let Celery close Django's connections around each task. It begins that at `worker_init`, which only forks inherit.
+    """
+    for fixup in worker.app._fixups:  # noqa: SLF001  # no public way leads to them
+        if hasattr(fixup, "on_worker_init"):
+            fixup.on_worker_init(sender=worker)
+
+
+@contextmanager
+def _announcing_exit(worker: WorkerInfo) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        signals.worker_process_shutdown.send(sender=worker.hostname, pid=os.getpid(), exitcode=0)

@@ -1,0 +1,85 @@
+"""
+`sqlqueue work --fork`.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from tempfile import TemporaryDirectory
+
+from .._execution.gevent_timeouts import threads_are_greenlets
+from .._jobs.tasks import entering
+from .._queue import parts_of
+from .._telemetry.logs import log
+from .._worker.isolation.template import CAN_FORK, Template
+from .._worker.settings import Hosting
+from .._worker.worker import Worker, process_of, request_stop, set_hosting
+from .app import WrongUsage
+
+__all__ = ["METRICS_VARIABLE", "forking", "preparing_forks"]
+
+METRICS_VARIABLE = "PROMETHEUS_MULTIPROC_DIR"
+
+
+@contextmanager
+def preparing_forks(*, has_metrics: bool) -> Iterator[None]:
+    """
+    Enter this before the import, at which Prometheus's client decides whether processes share their metrics.
+    """
+    if not CAN_FORK:
+        raise WrongUsage("--fork needs Linux")
+    with ExitStack() as stack:
+        if has_metrics and not os.environ.get(METRICS_VARIABLE):
+            directory = TemporaryDirectory(prefix="sqlqueue-metrics-", ignore_cleanup_errors=True)
+            os.environ[METRICS_VARIABLE] = stack.enter_context(directory)
+            stack.callback(os.environ.pop, METRICS_VARIABLE, None)
+        yield
+
+
+@contextmanager
+def forking(worker: Worker) -> Iterator[Callable[[], int]]:
+    """
+    Fork the template for a worker's children. Yields a function that runs the worker and returns its exit code.
+    """
+    if threads_are_greenlets():
+        raise WrongUsage("--fork cannot be used with gevent, whose greenlets would go on in each child")
+
+    def stop(reason: str) -> None:
+        log.error("%s, so the worker stops", reason)
+        if not request_stop(worker, reason, abort=False):
+            worker.stop()
+
+    libraries = parts_of(worker.queue).registry.libraries
+    with (
+        entering(library.before_fork(process_of(worker)) for library in libraries),
+        closing(Template(worker.queue)) as template,
+    ):
+        _warn_of_shared_state()
+        set_hosting(worker, Hosting(fork=template.fork))
+        template.watch(stop)
+        yield lambda: worker.run() or int(template.has_died)
+
+
+def _warn_of_shared_state() -> None:
+    remedy = "create that in the job, or leave out --fork"
+    others = [thread.name for thread in threading.enumerate() if thread is not threading.current_thread()]
+    if threads := [name for name in others if not name.startswith(("sqlqueue-", "sentry"))]:  # these start anew
+        log.warning("forked children lack the threads that the import has started (%s): %s", ", ".join(threads), remedy)
+    if peers := ", ".join(_connected_peers()):
+        log.warning("forked children share the connections that the import has left open (%s): %s", peers, remedy)
+
+
+def _connected_peers() -> Iterator[str]:
+    for file in map(int, os.listdir("/proc/self/fd")):
+        with suppress(OSError):  # it is no socket, or not connected
+            found = socket.socket(fileno=file)
+            try:
+                peer = found.getpeername()
+            finally:
+                found.detach()
+            if peer and file > 2 and found.type == socket.SOCK_STREAM:
+                yield f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else str(peer)

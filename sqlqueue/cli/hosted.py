@@ -1,0 +1,138 @@
+"""
+A worker under a library's own command, which keeps the main thread and the signals.
+
+The command's flags choose queues and concurrency. Our other options come from the variable `SQLQUEUE_WORKER_OPTIONS`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import threading
+from collections.abc import Collection
+from contextlib import ExitStack
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from .._jobs.tasks import ADAPTER_JOBS
+from .._queue import Queue, parts_of
+from .._worker.settings import Hosting
+from .._worker.signals import tuned_interpreter
+from .._worker.worker import Worker, request_stop, set_hosting
+from ..errors import OptionError
+from .work import metrics_served, work
+
+__all__ = ["HostedWorker", "native_queues"]
+
+VARIABLE = "SQLQUEUE_WORKER_OPTIONS"
+OPTIONS = (
+    "async_concurrency",
+    "exit_on_stuck",
+    "force_listen",
+    "lease",
+    "max_jobs",
+    "max_memory",
+    "max_time",
+    "metrics_port",
+    "notify",
+    "poll_max",
+    "shutdown_timeout",
+    "stop_when_empty",
+    "wait_for_database",
+)
+"""The options of `sqlqueue work` that the variable takes, besides `--shard`."""
+MAX_NODE_NAME = 40
+
+
+class HostedWorker:
+    """
+    Runs a `Worker` in a thread. Its queues take turns, and it waits for its database indefinitely by default.
+
+    Args:
+        node: the library's name for this worker, which becomes the end of ours.
+        defaults: options of the `Worker`, unless the variable has them.
+
+    Raises:
+        OptionError: the variable is not valid.
+    """
+
+    def __init__(self, queue: Queue, queues: Collection[str], *, node: str | None = None, **defaults: Any) -> None:
+        options = defaults | _read_options()
+        self.metrics_port: int | None = options.pop("metrics_port", None)
+        self._is_patient = "wait_for_database" not in options and not options.get("stop_when_empty")
+        shard = options.pop("shard", None)
+        if queue.shards and shard is None:
+            names = ", ".join(queue.shards)
+            raise OptionError(f'this command serves one shard of {names}: set {VARIABLE}="--shard NAME"')
+        if not queues:
+            raise OptionError("this worker has no queue to take jobs from")
+        chosen = dict.fromkeys(queues, 1) if len(queues) > 1 else list(queues)
+        self.worker = Worker(queue.shard(shard), chosen, **options)
+        if node is not None:
+            self.worker.name += ":" + re.sub(r"[^A-Za-z0-9_.@-]", "-", node)[:MAX_NODE_NAME]
+        self.exit_code = 1
+        """Once it has ended: 0, or 1 after an error or if running jobs were cut short."""
+        self.error: BaseException | None = None
+        self.ended = threading.Event()
+        self._stopped: set[bool] = set()
+
+    def start(self, hosting: Hosting) -> None:
+        set_hosting(self.worker, hosting._replace(is_patient=self._is_patient))
+        owns_process = threading.current_thread() is threading.main_thread()
+        threading.Thread(target=self._run, args=(owns_process,), name="sqlqueue-worker", daemon=True).start()
+
+    def stop(self, reason: str, *, abort: bool = False) -> None:
+        """
+        Take no more jobs, and with `abort` return the running ones. It takes locks, but does not wait for jobs.
+        """
+        if abort in self._stopped:
+            return
+        while not request_stop(self.worker, reason, abort=abort):
+            if self.ended.wait(0.01):  # otherwise its thread has not got that far
+                break
+        self._stopped.add(abort)
+
+    def _run(self, owns_process: bool) -> None:
+        try:
+            with ExitStack() as stack:
+                if owns_process:
+                    stack.enter_context(tuned_interpreter())
+                stack.enter_context(metrics_served(self.worker.queue, self.metrics_port, has_children=False))
+                self.exit_code = self.worker.run()
+        except BaseException as error:
+            self.error = error
+        finally:
+            self.ended.set()
+
+
+def native_queues(queue: Queue) -> list[str]:
+    """
+    The queues that the library does not know of: those of native jobs, and those that `queue.route` gives to tasks.
+    """
+    registry = parts_of(queue).registry
+
+    def is_native(name: str, queue_name: str) -> bool:
+        is_routed = registry.find(name).decorated.queue != queue_name
+        return not name.startswith(ADAPTER_JOBS) and (is_routed or not registry.is_task(name))
+
+    return [name for name, jobs in registry.queues().items() if any(is_native(job, name) for job in jobs)]
+
+
+def _read_options() -> dict[str, Any]:
+    parameters = [parameter for parameter in work.params if parameter.name in OPTIONS]
+    parameters.append(click.Option(["--shard"]))
+    command = click.Command(VARIABLE, params=parameters, add_help_option=False)
+    try:
+        context = command.make_context(VARIABLE, shlex.split(os.environ.get(VARIABLE, "")))
+    except click.NoSuchOption as error:
+        known = ", ".join(sorted(parameter.opts[0] for parameter in parameters))
+        raise OptionError(f"{VARIABLE} cannot have {error.option_name}. It takes {known}") from None
+    except click.ClickException as error:
+        raise OptionError(f"{VARIABLE}: {error.format_message()}") from None
+    except ValueError as error:
+        raise OptionError(f"{VARIABLE}: {error}") from None
+    given = (name for name in context.params if context.get_parameter_source(name) is ParameterSource.COMMANDLINE)
+    return {name: context.params[name] for name in given}
