@@ -11,13 +11,19 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from sqlqueue import Queue
-
 from .stamps import Stamps
 
-queue = Queue(os.environ.get("SQLQUEUE_URL"))
 redis_url = os.environ.get("REDIS_URL")
 stamp = Stamps(Path(os.environ["STAMPS"]))
+if "LARGE" in os.environ:
+    import psycopg  # noqa: F401  # an application that has a database
+    import sqlalchemy.orm  # noqa: F401
+
+    ballast = [os.urandom(1000) for _ in range(135_000)]  # with the imports, 200 MB
+if not redis_url:  # the library's own worker must not pay for our imports
+    from sqlqueue import Queue
+
+    queue = Queue(os.environ["SQLQUEUE_URL"])
 
 
 def noop(number: int) -> None:
@@ -27,20 +33,24 @@ def noop(number: int) -> None:
 if os.environ["LIBRARY"] == "celery":
     from celery import Celery
 
-    from sqlqueue.celery import attach
-
     app = Celery(broker=redis_url)
     app.conf.update(worker_pool=os.environ["POOL"], task_acks_late="ACKS_LATE" in os.environ)
     send = app.task(name="noop")(noop).delay
     if not redis_url:
+        from sqlqueue.celery import attach
+
         attach(app, queue)
 else:
     import dramatiq
-    from dramatiq.brokers.redis import RedisBroker
 
-    from sqlqueue.dramatiq import SqlQueueBroker
+    if redis_url:
+        from dramatiq.brokers.redis import RedisBroker
 
-    dramatiq.set_broker(RedisBroker(url=redis_url) if redis_url else SqlQueueBroker(queue))
+        dramatiq.set_broker(RedisBroker(url=redis_url))
+    else:
+        from sqlqueue.dramatiq import SqlQueueBroker
+
+        dramatiq.set_broker(SqlQueueBroker(queue))
     send = dramatiq.actor(noop).send
 
 if __name__ == "__main__":
