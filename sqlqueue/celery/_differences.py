@@ -5,7 +5,7 @@ What a starting worker says about the parts of an application's configuration th
 from __future__ import annotations
 
 import weakref
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import NoReturn
 
 from celery.app.defaults import DEFAULTS
@@ -34,7 +34,7 @@ IN_THREADS = ("thread", "gevent", "eventlet")
 USE_CELERY = "run «celery worker» instead"
 NO_BATCHES = (
     "the task {} uses celery-batches, which needs Celery's consumer: "
-    "register a @queue.chunked job of the same name, which gets its calls in lists"
+    "replace it with a @queue.chunked job, which gets its pushes in lists"
 )
 NEVER_SENT = {
     "task_unknown": "such a task ends in the failed table",
@@ -67,6 +67,8 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
         )
     if wants_events:
         log.warning("worker_send_task_events and -E have no effect: %s", NO_EVENTS)
+    if app.conf.get("beat_enable_remote_control"):
+        log.warning("beat_enable_remote_control has no effect: only workers answer «celery inspect»")
     for name, instead in NEVER_SENT.items():
         if getattr(signals, name).receivers:
             log.warning("Celery's signal %s is never sent: %s", name, instead)
@@ -77,13 +79,14 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
         )
 
 
-def consumer_extensions(app: Celery, tasks: Iterable[Task]) -> Iterator[str]:
+def consumer_extensions(app: Celery) -> Iterator[str]:
     """
     Describe the application's code that only Celery's consumer would call.
     """
-    if app.conf.worker_consumer != DEFAULTS["worker_consumer"]:
-        yield "worker_consumer: sqlqueue takes the place of Celery's consumer, so remove this setting"
-    for task in tasks:
+    for setting in ("worker_consumer", "worker_agent"):
+        if app.conf.get(setting) != DEFAULTS[setting]:
+            yield f"{setting}: sqlqueue takes the place of Celery's consumer, so remove this setting"
+    for task in list(app.tasks.values()):
         if is_batched(task):
             yield NO_BATCHES.format(task.name)
         elif symbol_by_name(task.Strategy) is not strategy.default:

@@ -108,14 +108,6 @@ class CeleryLibrary:
         if self._beat is not None and self.runs_tasks:
             self._beat.declare()
 
-    def own_tasks(self) -> list[Task]:
-        """
-        The tasks whose names no native job has taken over.
-        """
-        self._register()
-        registry = parts_of(self.bridge.queue).registry
-        return [task for name, task in self._registered.items() if registry.is_task(job_name(name))]
-
     def tell(self, notice: StoredTask) -> None:
         tell(self._worker, notice)
 
@@ -218,6 +210,6 @@ class CeleryLibrary:
         app = self.app
         check_any_worker(app, has_schedules=self.has_schedules, wants_events=app.conf.worker_send_task_events)
         check_own_worker(app, process, pool=self.pool, forks=self._forks)
-        for problem in consumer_extensions(app, self.own_tasks()):
+        for problem in consumer_extensions(app):
             log.warning("%s", problem)
         return as_worker(self._worker)

@@ -49,9 +49,9 @@ def forking(worker: Worker) -> Iterator[Callable[[], int]]:
         raise WrongUsage("--fork cannot be used with gevent, whose greenlets would go on in each child")
 
     def stop(reason: str) -> None:
-        log.error("%s, so the worker stops", reason)
         if not request_stop(worker, reason, abort=False):
             worker.stop()
+        log.error("%s, so the worker stops", reason)
 
     libraries = parts_of(worker.queue).registry.libraries
     with (

@@ -104,6 +104,13 @@ def create(pool: str) -> Shop:
     return shop
 
 
+def __getattr__(name: str) -> Celery:
+    """For `celery -A`, which calls no factory."""
+    if name != "application":
+        raise AttributeError(name)
+    return create("prefork").celery
+
+
 def threads() -> Queue:
     return create("threads").queue
 

@@ -1,5 +1,5 @@
 """
-Celery's tasks and Dramatiq's actors under `sqlqueue work`, while workers and their children are killed. See README.md in this folder.
+Celery's tasks and Dramatiq's actors under `sqlqueue work` or their own commands, while workers and their children are killed.
 """
 
 from __future__ import annotations
@@ -21,14 +21,15 @@ import sqlalchemy as sa
 from celery import states
 from dramatiq.results import ResultFailure, ResultMissing
 
-from tests.chaos.long_runs import MINUTES, children_of
+from tests.chaos.long_runs import MINUTES
 from tests.chaos.tasks import CALM, JOURNAL, SLOW, Shop, orders
 from tests.support.brokers import Redis
-from tests.support.hosts import Host
+from tests.support.hosts import Host, await_death, descendants_of
 from tests.support.workers import PATIENCE, failures, jobs
 
 POOLS = ("prefork", "threads")
 OPTIONS = "--concurrency 3 --lease 3"
+FLAGS = "-c 3 -Q celery,other,default -l info"
 AIMS = ({"what": "start", "name": "early", "seconds": SLOW}, {"what": "start"}, {"what": "retry"}, {"what": "return"}, {"what": "fail"})
 """Lines of the journal after which a kill comes. Every run has the first: in the middle of a task without `acks_late`."""
 
@@ -37,11 +38,13 @@ def read_journal(folder: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (folder / JOURNAL).read_text().split("\n")[:-1]]
 
 
-def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
+def rage(host: Host, seed: int, seconds: float, command: str) -> Counter[str]:
     """Kills in rounds: children, their worker, and the worker with threads."""
     dice, blows, journal = random.Random(seed), Counter[str](), host.folder / JOURNAL
 
     def start(pool: str) -> Any:
+        if command == "library":
+            return host.python("-m", *f"celery -A tests.chaos.tasks:application worker -P {pool} {FLAGS}".split())
         return host.work(f"--app tests.chaos.tasks:{pool}() {OPTIONS}")
 
     def next_active(pool: str, kind: str, aim: dict[str, object]) -> int:
@@ -53,7 +56,9 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
             while time.monotonic() < until:
                 if not (line := file.readline()):
                     time.sleep(0.0005)
-                elif aim.items() <= (event := json.loads(line)).items() and event["pid"] in children_of(pid) + [pid] * (kind == "worker"):
+                elif aim.items() <= (event := json.loads(line)).items() and event["pid"] in descendants_of(pid) + [pid] * (
+                    kind == "worker"
+                ):
                     return event["pid"]
         pytest.fail(f"[exit] the worker with {pool} runs no tasks, or the producer has ended")
 
@@ -61,8 +66,9 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
     workers = {pool: start(pool) for pool in POOLS}
     producer = host.python("-c", f"from tests.chaos.tasks import produce; produce({seed})")
     until = time.monotonic() + seconds
+    more = [("prefork", "template")] * (command == "library")
     while not blows or time.monotonic() < until:
-        for pool, kind in (("prefork", "child"), ("threads", "worker"), ("prefork", "child"), ("prefork", "worker")):
+        for pool, kind in (("prefork", "child"), ("threads", "worker"), ("prefork", "child"), ("prefork", "worker"), *more):
             time.sleep(dice.uniform(0.3, 1.2))
             active = next_active(pool, kind, dice.choice(AIMS) if blows[f"killed {kind}"] else AIMS[0])
             time.sleep(dice.choice((0, 0.003, 0.02)) * dice.random())
@@ -70,7 +76,13 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
                 with suppress(ProcessLookupError):
                     os.kill(active, SIGKILL)
             else:
-                assert workers[pool].stop(SIGKILL) == -SIGKILL, "[exit] a worker has exited by itself"
+                processes = descendants_of(workers[pool].process.pid)
+                if kind == "template":
+                    os.kill(processes[0], SIGKILL)
+                    assert workers[pool].wait() == 1, "[exit] a worker without its template has not failed"
+                else:
+                    assert workers[pool].stop(SIGKILL) == -SIGKILL, "[exit] a worker has exited by itself"
+                await_death(*processes)
                 workers[pool] = start(pool)
             blows[f"killed {kind}"] += 1
     (host.folder / CALM).touch()
@@ -164,9 +176,10 @@ def run(fresh_database, tmp_path, monkeypatch):
     if (program := Redis.find()) is None:
         pytest.skip("redis-server is not installed")
 
-    def run(seconds: float, backend: str) -> Counter[str]:
+    def run(seconds: float, backend: str, command: str) -> Counter[str]:
         seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
         print(f"seed {seed}")
+        monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", "--lease 3")
         monkeypatch.setenv("CHAOS_REDIS", redis.url)
         monkeypatch.setenv("CHAOS_BACKEND", redis.url if backend == "redis" else f"db+sqlite:///{tmp_path}/results.db?timeout=60")
         shop, engine = Shop(fresh_database.url), sa.create_engine(fresh_database.url)
@@ -174,7 +187,7 @@ def run(fresh_database, tmp_path, monkeypatch):
             shop.queue.metadata.create_all(engine)
             orders.create(engine)
             shop.celery.backend.get_state("none")  # creates the tables of a database backend
-            blows = rage(host, seed, seconds)
+            blows = rage(host, seed, seconds, command)
             checker = Checker(shop, engine, read_journal(tmp_path))
             violations = list(checker.violations())
         print(f"{fresh_database.name}, {backend}: {dict(counts := checker.counts() + blows)}")
@@ -188,13 +201,15 @@ def run(fresh_database, tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.databases("postgresql")
-def test_tasks_keep_the_guarantees_in_one_round_of_kills(run):
-    assert run(0, "redis")["retry"]
+@pytest.mark.parametrize("command", ["sqlqueue", "library"])
+def test_tasks_keep_the_guarantees_in_one_round_of_kills(run, command):
+    assert run(0, "redis", command)["retry"]
 
 
 @pytest.mark.chaos
 @pytest.mark.parametrize("backend", ["redis", "database"])
-def test_tasks_keep_the_guarantees_under_kills(run, backend):
+@pytest.mark.parametrize("command", ["sqlqueue", "library"])
+def test_tasks_keep_the_guarantees_under_kills(run, backend, command):
     """Redis counts the members of a chord. With a database as the backend, a task of Celery's own polls them."""
-    counts = run(MINUTES * 60, backend)
+    counts = run(MINUTES * 60, backend, command)
     assert [kind for kind in ("retry", "revoke", "failed as exception", "failed as worker_lost") if not counts[kind]] == []

@@ -33,8 +33,8 @@ def make_app():
     """Celery keeps the current application in global variables, which the next test must not see."""
     before, apps = (_state.default_app, _state._tls.current_app), []
 
-    def make(**settings):
-        apps.append(app := Celery("shop", backend="cache+memory://", fixups=[]))
+    def make(main="shop", **settings):
+        apps.append(app := Celery(main, backend="cache+memory://", fixups=[]))
         app.conf.update({"worker_pool": "threads", "broker_url": "amqp://unused", **settings})
         app.task = partial(_task, app)
         return app
@@ -44,6 +44,7 @@ def make_app():
         trace.reset_worker_optimizations(app)
         app.close()
     _state.default_app, _state._tls.current_app = before
+    _state._set_task_join_will_block(False)  # Celery's worker object sets it
     DummyClient().cache.clear()  # all memory backends of a process share it
 
 

@@ -31,8 +31,10 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     """
     check_settings(library.app)
     check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
-    for problem in consumer_extensions(library.app, library.own_tasks()):
-        raise NotConfigured(problem)
+    if problems := list(consumer_extensions(library.app)):
+        raise NotConfigured("; ".join(problems))
+    if hasattr(controller, "ensure_started"):  # Celery's fixture would wait for ever for a worker without tables
+        library.bridge.queue.workers()
     check_flags(controller, has_schedules=library.has_schedules)
     setup = read_setup(controller)
     consumer = Consumer(controller, library, setup)

@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
+from celery.apps.worker import safe_say
 from celery.exceptions import WorkerShutdown
 from celery.worker import state
 
@@ -122,9 +123,13 @@ class Consumer:
         """
         Give running tasks `worker_soft_shutdown_timeout` before a cold shutdown. This runs in a signal handler.
         """
-        self.close()
-        until = time.monotonic() + (self.app.conf.get("worker_soft_shutdown_timeout") or 0)
-        while self._is_running and self._setup.pool != "solo" and time.monotonic() < until:
+        seconds = self.app.conf.get("worker_soft_shutdown_timeout") or 0
+        if not (seconds and self._is_running) or self._setup.pool == "solo":
+            return
+        self._hosted.stop("soft shutdown")  # this thread runs no task, so it holds none of the worker's locks
+        safe_say(f"Soft Shutdown: running tasks have {seconds} s to finish")
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
             if self._hosted.ended.is_set() or _is_set(state.should_terminate):
                 return
             time.sleep(POLL_SECONDS)
@@ -217,8 +222,8 @@ class Consumer:
             self._hosted.stop("warm shutdown")
 
     def _stop_without_template(self, reason: str) -> None:
-        log.error("%s, so the worker stops", reason)
         self._hosted.stop(reason)
+        log.error("%s, so the worker stops", reason)
 
 
 def _is_set(flag: object) -> bool:

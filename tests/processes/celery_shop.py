@@ -1,0 +1,149 @@
+"""
+A Celery application that depends on what its worker does around tasks. It uses Redis if SHOP_BROKER is set, and otherwise sqlqueue.
+
+It writes to files in the current directory. SHOP_SETTINGS has further settings, and SHOP_USES names optional parts.
+"""
+
+import ctypes
+import json
+import logging
+import os
+import signal
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+from celery import Celery, bootsteps, signals
+from celery.exceptions import SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
+
+USES = os.environ.get("SHOP_USES", "").split()
+if "django" in USES:
+    os.environ["DJANGO_SETTINGS_MODULE"] = __name__
+    DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "django.db"}}
+
+app = Celery("shop", broker=os.environ.get("SHOP_BROKER", "memory://"), backend=f"file://{Path.cwd()}")
+app.conf.update(json.loads(os.environ.get("SHOP_SETTINGS", "{}")))
+if "SHOP_BROKER" not in os.environ:
+    from sqlqueue import Queue
+    from sqlqueue.celery import attach
+
+    queue = Queue(os.environ["SQLQUEUE_URL"])
+    attach(app, queue)
+    if "native" in USES:
+        queue.job(name="native")(lambda: note("ran", "native"))
+
+seen_signals = []
+
+
+def note(name, value):
+    with Path(f"{name}.notes").open("a") as file:
+        file.write(f"{value}\n")
+
+
+def note_signal(signal, **arguments):
+    seen_signals.append(signal.name)
+    note(signal.name, arguments.get("how") or os.getpid())
+    note("signals", signal.name)
+
+
+for name in signals.__all__:
+    if name.startswith(("celeryd_", "worker_", "heartbeat_", "after_setup_")):
+        getattr(signals, name).connect(note_signal)
+
+
+@signals.after_setup_task_logger.connect
+def add_handler(logger, **arguments):
+    logger.addHandler(logging.FileHandler("task_log.notes"))
+
+
+@signals.celeryd_init.connect
+def start_sentry(**arguments):
+    if "sentry" in USES:
+        import sentry_sdk
+        from sentry_sdk.integrations.celery import CeleryIntegration
+
+        from tests.support.sentry_transport import Collecting
+
+        sentry_sdk.init(transport=Collecting(), integrations=[CeleryIntegration()], auto_enabling_integrations=False)
+
+
+class Probe(bootsteps.StartStopStep):
+    requires = ("celery.worker.components:Timer", "celery.worker.components:Pool")
+
+    def start(self, worker):
+        note("step", f"start {worker.pool.limit}")
+        worker.timer.call_repeatedly(0.1, note, ("ticks", worker.hostname))
+
+    def stop(self, worker):
+        note("step", "stop")
+
+
+if "bootstep" in USES:
+    app.steps["worker"].add(Probe)
+
+
+@app.task(name="about", bind=True)
+def about(self):
+    get_task_logger("shop").info("a line of the task")
+    print("a printed line")
+    in_main_thread = threading.current_thread() is threading.main_thread()
+    return {"pid": os.getpid(), "signals": seen_signals, "hostname": self.request.hostname, "in_main_thread": in_main_thread}
+
+
+@app.task(name="mark")
+def mark(label, seconds=0.0):
+    note("ran", label)
+    time.sleep(seconds)
+    note("ran", "end")
+
+
+def wait():
+    note("waiting", os.getpid())
+    while not Path("go").exists():
+        time.sleep(0.01)
+    return "finished"
+
+
+app.task(name="wait")(wait)
+app.task(name="wait_late", acks_late=True, reject_on_worker_lost=True)(wait)
+
+
+@app.task(name="sleep")
+def sleep(is_stubborn=False):
+    while True:
+        try:
+            time.sleep(60)
+        except SoftTimeLimitExceeded:
+            if not is_stubborn:
+                return "tidied"
+
+
+@app.task(name="freeze", acks_late=True)
+def freeze():
+    if not Path("go").exists():
+        note("waiting", subprocess.Popen(["sleep", "60"]).pid)
+        ctypes.PyDLL(None).sleep(60)
+    return "finished"
+
+
+@app.task(name="crash", bind=True, default_retry_delay=0)
+def crash(self):
+    if not self.request.retries:
+        os.kill(os.getpid(), signal.SIGKILL)
+    return self.request.retries
+
+
+@app.task(name="fail")
+def fail():
+    raise KeyError("lost")
+
+
+@app.task(name="lose_connection")
+def lose_connection():
+    from django.db import connection
+
+    connection.cursor().execute("SELECT 1")
+    connection.connection.close()
+    return "queried"

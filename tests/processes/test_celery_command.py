@@ -1,0 +1,298 @@
+"""
+`celery worker` on sqlqueue. Nightly, the same assertions run on Celery's own worker with Redis.
+"""
+
+import json
+import os
+import signal
+from contextlib import ExitStack
+
+import pytest
+from celery import Celery
+from celery.app.defaults import DEFAULTS
+from celery.exceptions import TimeLimitExceeded, WorkerLostError
+
+from sqlqueue.celery import attach
+from tests.support.brokers import Redis
+from tests.support.hosts import await_death, descendants_of
+from tests.support.workers import eventually
+
+pytestmark = [pytest.mark.integration, pytest.mark.databases("sqlite")]
+
+MODULE = "tests.processes.celery_shop"
+with_control = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=pytest.mark.nightly)], indirect=True)
+
+
+def needs(setting):
+    return pytest.mark.skipif(setting not in DEFAULTS, reason=f"this release of Celery has no {setting}")
+
+
+class Shop:
+    def __init__(self, host, app, monkeypatch):
+        self.host, self.send, self._setenv = host, app.send_task, monkeypatch.setenv
+
+    def configure(self, uses="", **settings):
+        self._setenv("SHOP_USES", uses)
+        self._setenv("SHOP_SETTINGS", json.dumps(settings))
+
+    def start(self, flags="-c 1", ours=""):
+        self._setenv("SQLQUEUE_WORKER_OPTIONS", ours)
+        return self.host.python("-m", "celery", "-A", MODULE, "worker", "--without-mingle", *flags.split())
+
+    def work(self, options):
+        return self.host.work(f"--app {MODULE}:queue {options}")
+
+    def call(self, name, *arguments):
+        return outcome(self.send(name, arguments))
+
+    def go(self):
+        (self.host.folder / "go").touch()
+
+
+@pytest.fixture
+def shop(request, host, monkeypatch):
+    with ExitStack() as stack:
+        app = Celery("sender", broker="memory://", backend=f"file://{host.folder}", fixups=[], set_as_current=False)
+        if getattr(request, "param", None) == "redis":
+            server = Redis(Redis.find() or pytest.skip("redis-server is not installed"), host.folder / "redis")
+            app.conf.broker_url = stack.enter_context(server).url
+            monkeypatch.setenv("SHOP_BROKER", server.url)
+            stack.callback(app.pool.force_close_all)
+        else:
+            attach(app, host.queue)
+        yield Shop(host, stack.enter_context(app), monkeypatch)
+
+
+def outcome(result):
+    eventually(result.ready)
+    return type(result.result) if isinstance(result.result, Exception) else result.result
+
+
+def sentry_errors(host):
+    items = [json.loads(line) for file in host.folder.glob("*.sentry") for line in file.read_text().splitlines()]
+    return [item["exception"]["values"][-1]["type"] for item in items if item["kind"] == "event"]
+
+
+@with_control
+def test_signals_bootsteps_and_files_of_a_worker(shop, host):
+    shop.configure("bootstep")
+    worker = shop.start("-c 1 -n mail@shop -l info --logfile %n%I.txt --pidfile %n.pid --heartbeat-interval 1")
+    [child] = host.notes("worker_process_init")  # before any task
+    about = shop.call("about")
+    assert (about["pid"], about["hostname"], about["in_main_thread"]) == (int(child), "mail@shop", True)
+    assert about["signals"][:5] == ["celeryd_init", "worker_init", "after_setup_logger", "after_setup_task_logger", "celeryd_after_setup"]
+    assert (host.folder / "mail.pid").read_text() == f"{worker.process.pid}\n"
+    assert host.notes("heartbeat_sent", 2)[0] == host.notes("worker_ready")[0] == str(worker.process.pid)
+    assert host.notes("ticks", 2)[0] == "mail@shop"
+    assert worker.stop() == 0
+    assert host.notes("signals")[-1] == "worker_shutdown"
+    assert [host.notes(name) for name in ("worker_shutting_down", "worker_process_shutdown", "step")] == [
+        ["Warm"],
+        [child],
+        ["start 1", "stop"],
+    ]
+    assert host.notes("worker_before_create_process") == [str(worker.process.pid)]
+    assert host.notes("task_log") == ["a line of the task"]
+    assert "WARNING/ForkPoolWorker-1] a printed line" in (host.folder / "mail-1.txt").read_text()
+    assert "mail@shop ready." in (host.folder / "mail.txt").read_text()
+    assert not (host.folder / "mail.pid").exists()
+
+
+@with_control
+def test_django_gets_a_new_connection_and_sentry_reports_once(shop, host):
+    shop.configure("django sentry")
+    worker = shop.start()
+    assert [shop.call(name) for name in ("lose_connection", "lose_connection", "fail")] == ["queried", "queried", KeyError]
+    assert worker.stop() == 0
+    assert sentry_errors(host) == ["KeyError"]
+
+
+@with_control
+def test_the_chosen_queues_take_turns_at_the_configured_concurrency(shop, host):
+    shop.configure(worker_concurrency=1, worker_prefetch_multiplier=1)
+    for queue in ["celery", "excluded", *["bulk"] * 30, "mail"]:
+        shop.send("mark", (queue, 0.02), queue=queue)
+    worker = shop.start("-Q bulk,mail,excluded -X excluded")
+    host.notes("ran", 62)
+    assert worker.stop() == 0
+    ran = host.notes("ran")
+    assert (ran[1::2], "mail" in ran[::2][:3]) == (["end"] * 31, True)
+
+
+@with_control
+@pytest.mark.parametrize("flags", ["", pytest.param("--pool-start-method spawn", marks=needs("worker_pool_start_method"))])
+def test_the_time_limits_of_the_command_line_apply(shop, flags):
+    shop.start(f"-c 2 --soft-time-limit 0.3 --time-limit 3 -n mail@shop {flags}")
+    about = shop.call("about")
+    assert (about["hostname"], "worker_init" in about["signals"]) == ("mail@shop", not flags)
+    results = [shop.send("sleep", [is_stubborn]) for is_stubborn in (False, True)]
+    assert [*map(outcome, results)] == ["tidied", TimeLimitExceeded]
+
+
+@with_control
+@pytest.mark.parametrize(("flag", "children"), [("--max-tasks-per-child 2", 2), ("--max-memory-per-child 1000", 4)])
+def test_a_child_is_replaced_at_its_limit(shop, host, flag, children):
+    shop.start(f"-c 1 {flag} --pidfile w.pid --logfile w%I.txt")
+    pids = {shop.call("about")["pid"] for _ in range(4)}
+    assert len(pids) == len(host.notes("worker_process_shutdown", children)) == children
+    assert sorted(file.name for file in host.folder.glob("w[.-]*")) == ["w-1.txt", "w.pid", "w.txt"]
+
+
+@with_control
+@pytest.mark.parametrize("pool", ["solo", "threads", "gevent"])
+def test_other_pools_run_tasks_in_the_worker_and_let_them_finish(shop, host, pool):
+    worker = shop.start(f"-P {pool} -c 2")
+    about = shop.call("about")
+    assert about["pid"] == worker.process.pid
+    assert about["in_main_thread"] == ("worker_process_init" in about["signals"]) == (pool == "solo")
+    results = [shop.send("wait") for _ in range(2)]
+    at_once = 1 if pool == "solo" else 2
+    host.notes("waiting", at_once)
+    worker.process.terminate()
+    host.notes("worker_shutting_down")
+    shop.go()
+    assert worker.wait() == 0
+    assert [result.ready() for result in results].count(True) == at_once
+
+
+@with_control
+def test_a_warm_shutdown_finishes_the_running_task_and_a_cold_one_does_not(shop, host):
+    late, worker = shop.send("wait_late"), shop.start()
+    [child] = host.notes("waiting")
+    assert worker.stop(signal.SIGQUIT) == 0
+    await_death(child)
+    worker = shop.start()
+    host.notes("waiting", 2)
+    worker.process.terminate()
+    assert host.notes("worker_shutting_down", 2) == ["Cold", "Warm"]
+    shop.go()
+    assert (worker.wait(), outcome(late)) == (0, "finished")
+
+
+@with_control
+@needs("worker_soft_shutdown_timeout")
+def test_a_soft_shutdown_waits_for_the_running_task_and_starts_no_other(shop, host):
+    shop.configure(worker_soft_shutdown_timeout=5)
+    running, worker = shop.send("wait"), shop.start()
+    host.notes("waiting")
+    waiting = shop.send("about")
+    worker.process.send_signal(signal.SIGQUIT)
+    worker.await_log("Soft Shutdown")
+    shop.go()
+    assert (worker.wait(), running.state, waiting.state) == (0, "SUCCESS", "PENDING")
+
+
+@with_control
+def test_purge_comes_first_and_embedded_beat_sends(shop, host):
+    shop.configure(beat_schedule={"tick": {"task": "mark", "schedule": 0.2, "args": ["tick"]}})
+    shop.send("mark", ["old"])
+    worker = shop.start("-c 1 -B --purge")
+    assert set(host.notes("ran", 4)) == {"tick", "end"}
+    processes = descendants_of(worker.process.pid)
+    assert worker.stop() == 0
+    await_death(*processes)
+
+
+@with_control
+@needs("task_retry_on_worker_lost")
+def test_a_task_is_retried_after_a_crash_if_it_asks_for_that(shop):
+    shop.configure(task_retry_on_worker_lost=True)
+    shop.start()
+    assert shop.call("crash") == 1
+
+
+@with_control
+def test_a_killed_child_fails_its_task_or_repeats_it(shop, host):
+    shop.start("-c 2")
+    results = [shop.send("wait"), shop.send("wait_late")]
+    for child in host.notes("waiting", 2):
+        os.kill(int(child), signal.SIGKILL)
+        await_death(child)
+    shop.go()
+    assert [*map(outcome, results)] == [WorkerLostError, "finished"]
+
+
+def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
+    result, worker = shop.send("freeze"), shop.start("-c 2 -B -l info", "--lease 3")
+    host.notes("waiting")
+    host.notes("worker_process_init", 2)
+    processes = descendants_of(worker.process.pid)
+    assert len(processes) == 5  # the template, beat, two children, and the subprocess of one
+    worker.stop(signal.SIGKILL)
+    await_death(*processes)
+    shop.go()
+    shop.start()
+    assert outcome(result) == "finished"
+
+
+@pytest.mark.parametrize("command", ["celery", "sqlqueue"])
+def test_without_its_template_a_worker_finishes_its_task_and_exits(shop, host, command):
+    running = shop.send("wait")
+    worker = shop.start() if command == "celery" else shop.work("--fork --concurrency 1")
+    host.notes("waiting")
+    shop.send("about")
+    template, child = descendants_of(worker.process.pid)
+    os.kill(template, signal.SIGKILL)
+    worker.await_log("the process that forks the children has died")
+    shop.go()
+    assert (worker.wait(), outcome(running)) == (1, "finished")
+    await_death(child)
+    assert ([row.total for row in host.queue.stats()], host.queue.failed.count()) == ([1], 0)
+
+
+def test_a_signal_to_every_process_of_the_service_lets_the_task_finish(shop, host):
+    result, worker = shop.send("wait"), shop.start()
+    host.notes("waiting")
+    for pid in (*descendants_of(worker.process.pid), worker.process.pid):
+        os.kill(pid, signal.SIGTERM)
+    host.notes("worker_shutting_down")
+    shop.go()
+    assert (worker.wait(), outcome(result)) == (0, "finished")
+
+
+def test_native_jobs_run_unless_the_flags_leave_their_queue_out(shop, host):
+    shop.configure("native")
+    host.push("native")
+    for worker in [shop.start(flags, "--stop-when-empty") for flags in ("-c 1 -Q celery", "-c 1 -X default")]:
+        assert (worker.wait(), host.notes("ran", 0)) == (0, [])
+    worker = shop.start("--autoscale 3,0 -n mail@shop -E")
+    assert host.notes("ran") == ["native"]
+    assert [row.name.endswith(":mail@shop") for row in host.queue.workers()] == [True]
+    for _ in range(3):
+        shop.send("wait")
+    assert len(set(host.notes("waiting", 3))) == 3
+    shop.go()
+    host.queue.restart_workers()
+    assert worker.wait() == 0
+    assert "does not end idle ones" in worker.log
+    assert "-E have no effect" in worker.log
+
+
+def test_a_wrong_option_of_ours_ends_the_worker_with_one_line(shop):
+    worker = shop.start(ours="--concurrency 3")
+    assert worker.wait() == 1
+    assert "SQLQUEUE_WORKER_OPTIONS cannot have --concurrency" in worker.log
+    assert "Traceback" not in worker.log
+
+
+class TestUnderOurCommand:
+    def test_children_get_the_clean_up_of_django_and_solo_runs_one_task_at_a_time(self, shop, host):
+        shop.configure("django", worker_pool="solo")
+        worker = shop.work("")
+        assert [shop.call("lose_connection") for _ in range(2)] == ["queried"] * 2
+        for _ in range(3):
+            shop.send("mark", ("start", 0.1))
+        assert host.notes("ran", 6) == ["start", "end"] * 3
+        assert ", 1 at once" in worker.log
+        assert "without --fork" in worker.log
+        shop.work("--concurrency 10").await_log(", 10 at once")
+
+    @pytest.mark.parametrize("options", ["", "--processes 1"])
+    def test_forked_children_inherit_what_the_init_signals_set_up(self, shop, host, options):
+        shop.configure("sentry")
+        worker = shop.work(f"--fork {options}")
+        assert shop.call("about")["signals"].count("worker_init") == 1
+        assert shop.call("fail") is KeyError
+        assert worker.stop() == 0
+        assert (sentry_errors(host), len(host.notes("worker_shutdown"))) == (["KeyError"], 1)
+        assert "--fork" not in worker.log
