@@ -39,6 +39,7 @@ SMOKE = [
     "tests/jobs/test_encryption.py",
     "tests/tasks",
     "tests/processes/test_celery_pool.py",
+    "tests/processes/test_celery_command.py",
 ]
 RELAY_SMOKE = (
     "tests/relay",

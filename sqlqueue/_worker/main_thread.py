@@ -11,7 +11,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 
-from .signals import in_main_thread
+from .signals import in_main_thread, tuned_interpreter
 
 __all__ = ["MainThread"]
 
@@ -20,7 +20,7 @@ STDERR = 2  # sys.stderr may have been replaced by something without a file desc
 
 class MainThread:
     """
-    Only a supervisor in the main thread owns its process. In any other thread it gets neither signals nor a watchdog.
+    A supervisor in the main thread owns its process. Inside another program it gets neither signals nor a watchdog.
 
     Args:
         stop: called from `sleep` with a reason, and whether to return the running jobs instead of waiting for them.
@@ -33,16 +33,17 @@ class MainThread:
         self._watchdog: float | None = None
 
     @contextlib.contextmanager
-    def owning_process(self, watchdog: float | None = None) -> Iterator[None]:
+    def owning_process(self, watchdog: float | None = None, *, is_hosted: bool = False) -> Iterator[None]:
         """
         Handle the process's signals inside this block.
 
         Args:
             watchdog: print all stacks and exit 1 if `sleep` is not called for this many seconds, because a handler
                 holds the GIL.
+            is_hosted: a library's command keeps the main thread and the signals, and leaves the rest to this thread.
         """
-        self._watchdog = watchdog if threading.current_thread() is threading.main_thread() else None
-        with in_main_thread(self._signals):
+        self._watchdog = watchdog if is_hosted or threading.current_thread() is threading.main_thread() else None
+        with tuned_interpreter() if is_hosted else in_main_thread(self._signals):
             self._reset_watchdog()  # before the first job can start
             try:
                 yield

@@ -35,6 +35,8 @@ class Hosting(NamedTuple):
     before_child: Callable[[], object] | None = None
     in_main_thread: Callable[[Callable[[], Outcome]], Outcome] | None = None
     """Makes the calls of handlers that would run in a slot's thread."""
+    owns_process: bool = False
+    """The worker may tune and end the process, although it does not run in the main thread."""
     is_patient: bool = False
     """The worker waits for its database indefinitely."""
 

@@ -122,7 +122,7 @@ class Supervisor:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        with self._main.owning_process(self._settings.watchdog):
+        with self._main.owning_process(self._settings.watchdog, is_hosted=self._settings.hosting.owns_process):
             for thread in (self._settling, self._renewing, *self._running, self._claiming):
                 thread.start()
             return self._watch()

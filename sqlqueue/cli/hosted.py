@@ -11,7 +11,6 @@ import re
 import shlex
 import threading
 from collections.abc import Collection
-from contextlib import ExitStack
 from typing import Any
 
 import click
@@ -20,7 +19,6 @@ from click.core import ParameterSource
 from .._jobs.tasks import ADAPTER_JOBS
 from .._queue import Queue, parts_of
 from .._worker.settings import Hosting
-from .._worker.signals import tuned_interpreter
 from .._worker.worker import Worker, request_stop, set_hosting
 from ..errors import OptionError
 from .work import metrics_served, work
@@ -80,9 +78,9 @@ class HostedWorker:
         self._stopped: set[bool] = set()
 
     def start(self, hosting: Hosting) -> None:
-        set_hosting(self.worker, hosting._replace(is_patient=self._is_patient))
         owns_process = threading.current_thread() is threading.main_thread()
-        threading.Thread(target=self._run, args=(owns_process,), name="sqlqueue-worker", daemon=True).start()
+        set_hosting(self.worker, hosting._replace(owns_process=owns_process, is_patient=self._is_patient))
+        threading.Thread(target=self._run, name="sqlqueue-worker", daemon=True).start()
 
     def stop(self, reason: str, *, abort: bool = False) -> None:
         """
@@ -95,12 +93,9 @@ class HostedWorker:
                 break
         self._stopped.add(abort)
 
-    def _run(self, owns_process: bool) -> None:
+    def _run(self) -> None:
         try:
-            with ExitStack() as stack:
-                if owns_process:
-                    stack.enter_context(tuned_interpreter())
-                stack.enter_context(metrics_served(self.worker.queue, self.metrics_port, has_children=False))
+            with metrics_served(self.worker.queue, self.metrics_port, has_children=False):
                 self.exit_code = self.worker.run()
         except BaseException as error:
             self.error = error

@@ -243,7 +243,8 @@ def celery(follow: Callable[[str], Recipe], fresh_database: Database) -> Recipe:
 def test_a_celery_task_runs_without_a_broker(celery: Recipe) -> None:
     [[send, work]] = celery.lines()
     celery.type(send)
-    assert "invoice for order 1" in celery.type(f"{work} --stop-when-empty")
+    celery.type("export SQLQUEUE_WORKER_OPTIONS=--stop-when-empty")
+    assert "invoice for order 1" in celery.type(work)
 
 
 @pytest.mark.databases("sqlite")

@@ -268,6 +268,13 @@ def test_native_jobs_run_unless_the_flags_leave_their_queue_out(shop, host):
     assert "-E have no effect" in worker.log
 
 
+def test_exit_on_stuck_ends_a_worker_whose_task_holds_the_gil(shop, host):
+    shop.send("freeze")
+    worker = shop.start("-P threads", "--exit-on-stuck --lease 3")
+    assert (worker.wait(), "in freeze" in worker.log) == (1, True)
+    os.kill(int(host.notes("waiting")[0]), signal.SIGKILL)
+
+
 def test_a_wrong_option_of_ours_ends_the_worker_with_one_line(shop):
     worker = shop.start(ours="--concurrency 3")
     assert worker.wait() == 1
