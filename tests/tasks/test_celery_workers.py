@@ -7,7 +7,7 @@ import threading
 
 import pytest
 from celery import Task, signals
-from celery.contrib.testing.worker import TestWorkController, start_worker
+from celery.contrib.testing import worker as testing
 
 from sqlqueue import NotConfigured, Queue, RegistrationError
 from sqlqueue.celery import attach
@@ -26,7 +26,7 @@ def test_the_worker_of_celerys_fixture_runs_tasks_again_and_again(app, queue, mo
     monkeypatch.setattr(app.log, "setup", lambda **options: None)  # it would take over the logging of later tests
     double = app.task(name="double")(lambda number: 2 * number)
     for number in range(2):
-        with start_worker(app, perform_ping_check=False):
+        with testing.start_worker(app, perform_ping_check=False):
             assert double.delay(number).get(timeout=PATIENCE, interval=0.01) == 2 * number
         assert queue.workers() == []
     result = double.delay(4)
@@ -54,7 +54,7 @@ def test_a_worker_that_must_not_retry_at_its_start_exits(make_app, tmp_path):
         attach(app := make_app(broker_connection_retry_on_startup=False), queue)
         assert exit_code_of(app) == 1
         with pytest.raises(Exception, match="table"):
-            TestWorkController(app=app)
+            testing.TestWorkController(app=app)
 
 
 @pytest.mark.parametrize(
@@ -139,4 +139,4 @@ def test_celery_batches_is_refused_by_name(app, queue):
         app.WorkController()
     count.delay("/")
     queue.drain()
-    assert ["count uses celery-batches" in job.error for job in queue.failed.list()] == [True]
+    assert ["count uses celery-batches" in job.error_message for job in queue.failed.list()] == [True]
