@@ -5,12 +5,15 @@ The worker's row: that it is alive, what it runs, and whether it can do its work
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 
 import sqlalchemy as sa
 
+from .._admin.worker_descriptions import delete_description, describe_worker, store_description
 from .._admin.workers import deregister_worker, register_worker, report_trouble, write_heartbeat
 from .._database.connections.watching import abandoned_marks
 from .._database.queue_database import QueueDatabase
+from .._jobs.registry import Registry
 from .change_listener import ChangeListener
 from .in_flight import InFlight
 from .outages import OutageMonitor
@@ -31,16 +34,19 @@ class Heartbeat:
 
     _settings: Settings
     _database: QueueDatabase
+    _registry: Registry
     _in_flight: InFlight
     _listener: ChangeListener
     _outages: OutageMonitor
     _has_reported: bool = False
+    _description: str | None = None
 
     def register(self) -> None:
         settings = self._settings
         tables = self._database.tables
         abandoned_marks.discard((settings.name, self._database.shard))
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
+        self._describe()
 
     def deregister(self) -> None:
         # Do this first: once the row is gone, no other worker would end the sessions that this one's jobs have lost.
@@ -50,6 +56,8 @@ class Heartbeat:
         abandoned_marks.add(mark)
         self._database.write(lambda connection: deregister_worker(connection, self._database.tables, name))
         abandoned_marks.discard(mark)
+        if self._description is not None:
+            self._database.write(partial(delete_description, tables=self._database.tables, worker=name))
 
     def beat(self) -> None:
         """
@@ -71,3 +79,15 @@ class Heartbeat:
             self._has_reported = True
             self._database.write(lambda connection: report_trouble(connection, tables, settings.name, trouble))
             self._has_reported = trouble is not None
+        self._describe()
+
+    def _describe(self) -> None:
+        """
+        Store what the libraries say about this worker. It is a separate transaction, so it cannot fail a heartbeat.
+        """
+        text = describe_worker(self._registry)
+        if text is None:
+            return
+        store = partial(store_description, tables=self._database.tables, worker=self._settings.name, text=text)
+        self._database.write(partial(store, has_changed=text != self._description), maybe_applied=lambda: None)
+        self._description = text

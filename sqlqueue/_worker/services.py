@@ -116,7 +116,7 @@ class Services:
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
         self.chores = Maintenance(database, in_flight)
-        self._row = Heartbeat(settings, database, in_flight, listener, outages)
+        self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
         # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can
         # wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
