@@ -19,11 +19,13 @@ from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
 from ._bootstep import bootstep_for
 from ._control import Control, connection
+from ._events import drop_events
 from ._sending import Producer
 
-__all__ = ["attach", "take_over"]
+__all__ = ["attach", "queue_of", "take_over"]
 
 ATTACHED = "_sqlqueue_producer"
+QUEUE = "_sqlqueue_queue"
 
 
 def attach(
@@ -62,16 +64,59 @@ def attach(
     if type(schedules) is not bool or first_priority not in (None, "lowest", "highest"):
         raise OptionError('schedules must be True or False, and first_priority "lowest" or "highest"')
     if hasattr(app, ATTACHED):
-        raise RegistrationError("this Celery application is attached to a queue already")
+        raise RegistrationError(
+            "this Celery application is attached to a queue already. "
+            "If its broker URL begins with sqlqueue+, call attach before its first use"
+        )
     applications = Applications.of(queue)
     library = applications.add(app, schedules, default_shard)
     producer = Producer(app, library, first_priority)
-    setattr(app, ATTACHED, producer)
     app.producer_or_acquire = producer.acquire
-    app.amqp.Connection = connection
+    app.amqp.Connection = partial(connection, bridge=library.bridge)
     app.control_cls = partial(Control, library.bridge)
-    vars(app).pop("control", None)
+    drop_events(app)
+    _forget_broker(app)
     app.steps["worker"].add(bootstep_for(applications, library))
+    setattr(app, QUEUE, queue)
+    setattr(app, ATTACHED, producer)  # last, because the loader reads it without a lock
+
+
+def _forget_broker(app: Celery) -> None:
+    """
+    Drop what Celery has cached if the application was used before.
+    """
+    for name in ("control", "_pool"):
+        vars(app).pop(name, None)
+    for name in ("send_task_message", "_event_dispatcher", "_producer_pool"):
+        vars(app.amqp).pop(name, None)
+
+
+def queue_of(app: Celery) -> Queue:
+    """
+    The queue that an application is attached to, by `attach` or by its broker URL.
+
+    Raises:
+        NotConfigured: the application is not attached.
+
+    Example:
+        ```python
+        with queue_of(app).joining(session):
+            send_receipt.delay(order.id)
+        ```
+    """
+    _require_attached(app)
+    queue: Queue = getattr(app, QUEUE)
+    return queue
+
+
+def _require_attached(app: Celery) -> None:
+    app.loader  # noqa: B018  # imports it
+    app.producer_or_acquire  # noqa: B018  # our loader attaches on this use
+    if not hasattr(app, ATTACHED):
+        raise NotConfigured(
+            "this application is not attached: call attach(app, queue) first, "
+            "or set CELERY_LOADER=sqlqueue.celery.loader:Loader and a broker URL such as sqlqueue+postgresql://…"
+        )
 
 
 def take_over(app: Celery, broker_url: str, *queues: str) -> int:
@@ -88,8 +133,8 @@ def take_over(app: Celery, broker_url: str, *queues: str) -> int:
     Returns:
         How many were moved.
     """
-    if (producer := getattr(app, ATTACHED, None)) is None:
-        raise NotConfigured("call attach(app, queue) first")
+    _require_attached(app)
+    producer = getattr(app, ATTACHED)
     conf = app.conf
     moved = 0
     names = queues or [*app.amqp.queues, *producer.routed_queues()]

@@ -1,22 +1,21 @@
 """
-Celery's control commands. Revoking and purging are supported. The others raise an error that names their replacement.
+Celery's control commands. Revoking, purging and some questions are supported. The others name their replacement.
 """
 
 from __future__ import annotations
 
 import hashlib
 import signal
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any
 
-import kombu
 from celery.app import control
 from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
 from celery.platforms import signals
 from celery.utils.functional import maybe_list
-from kombu.transport import base
+from kombu.matcher import match
 
 from celery import Celery, states
 
@@ -24,47 +23,26 @@ from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
 from .._tasks.bridge import Bridge
 from ..errors import LockTimeout, NotConfigured
+from ._events import NO_EVENTS
+from ._inspecting import QUESTIONS, answer
+from ._transport import connection
 
-__all__ = ["NO_EVENTS", "Control", "Transport", "check_settings", "connection", "revocation_keys"]
+__all__ = ["NO_EVENTS", "Control", "check_settings", "connection", "revocation_keys"]
 
-NO_EVENTS = "there are no events for Flower: use the dashboard («sqlqueue web»), the metrics, or queue.on(…)"
 REPLACEMENTS = {
-    "active active_queues ping stats report registered": "queue.workers(), or «sqlqueue status»",
+    "report": "queue.workers(), or «sqlqueue status»",
     "scheduled reserved query_task": "queue.find(…), or «sqlqueue jobs list»",
     "add_consumer cancel_consumer": "queue.pause(…) and queue.resume(…)",
     "shutdown pool_restart": "queue.restart_workers()",
     "rate_limit time_limit": "the task's own options, or queue.route(…)",
-    "autoscale pool_grow pool_shrink": "«sqlqueue work --concurrency … --processes …»",
+    "autoscale pool_grow pool_shrink": "--concurrency of «celery worker» or «sqlqueue work»",
 }
-
-
-class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
-    """
-    A stub transport, because `celery beat` connects before it sends. Anything that needs a channel is unsupported.
-    """
-
-    driver_type = driver_name = "sqlqueue"
-
-    def establish_connection(self) -> object:
-        return self
-
-    def close_connection(self, connection: object) -> None:
-        return
-
-    def create_channel(self, connection: object) -> NoReturn:
-        raise NotConfigured(f"this application has no broker. Run its tasks with «sqlqueue work»; {NO_EVENTS}")
-
-
-def connection(*broker: object, **settings: object) -> kombu.Connection:
-    return kombu.Connection(transport=f"{__name__}:{Transport.__name__}")
 
 
 def check_settings(app: Celery) -> None:
     """
     Raise `NotConfigured` if a setting needs a broker.
     """
-    if app.conf.task_send_sent_event:
-        raise NotConfigured(f"task_send_sent_event: {NO_EVENTS}")
     if isinstance(app.backend, RPCBackend):
         raise NotConfigured("the result backend rpc:// needs a broker: use another one, such as db+postgresql://")
 
@@ -96,6 +74,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
     def broadcast(
         self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any
     ) -> Any:
+        if command in QUESTIONS:
+            return self._ask(command, arguments or {}, maybe_list(destination), **more)
         if command not in ("revoke", "revoke_by_stamped_headers"):
             if "events" in command:
                 raise NotConfigured(NO_EVENTS)
@@ -131,3 +111,27 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         text = f"headers {stamps} flagged as revoked" if stamps else f"tasks {set(ids)} flagged as revoked"
         suffix = ", but not terminated" if stamps and not terminate else ""
         return [{"sqlqueue": {"ok": text + suffix}}] if more.get("reply") else None
+
+    def _ask(
+        self,
+        question: str,
+        arguments: Mapping[str, Any],
+        destination: list[str] | None,
+        *,
+        reply: bool = False,
+        callback: Callable[[object], object] | None = None,
+        **more: Any,
+    ) -> list[dict[str, Any]] | None:
+        def is_asked(node: str) -> bool:
+            if destination:
+                return node in destination
+            return not more.get("pattern") or bool(match(node, more["pattern"], more.get("matcher")))
+
+        if not reply:
+            return None
+        by_node = answer(self.app, self._bridge, question, {**arguments, **more}, is_asked)
+        replies = [{node: by_node[node]} for node in sorted(by_node)[: more.get("limit") or None]]
+        if callback is not None:
+            for node_reply in replies:
+                callback(node_reply)
+        return replies

@@ -427,7 +427,7 @@ def test_pickle_is_refused(app, queue):
 @pytest.mark.parametrize(
     ("use", "instead"),
     [
-        (lambda app: app.control.inspect().active(), r"queue\.workers\(\)"),
+        (lambda app: app.control.inspect().report(), r"queue\.workers\(\)"),
         (lambda app: app.control.inspect().scheduled(), "sqlqueue jobs list"),
         (lambda app: app.control.broadcast("anything"), "the commands of sqlqueue"),
         (lambda app: app.control.cancel_consumer("celery"), r"queue\.pause"),
@@ -435,7 +435,6 @@ def test_pickle_is_refused(app, queue):
         (lambda app: app.control.revoke("id", destination=["one"]), "leave out the destination"),
         (lambda app: app.control.revoke("id", terminate=True, signal="SIGUSR1"), "soft_time_limit"),
         (lambda app: app.events.Receiver(app.connection()).capture(limit=1), "sqlqueue web"),
-        (lambda app: app.conf.update(task_send_sent_event=True) or app.send_task("any"), "sqlqueue web"),
         (lambda app: app.conf.update(task_protocol=1) or app.send_task("any"), "version 2"),
     ],
 )

@@ -20,8 +20,10 @@ from .postgresql import PostgreSQL
 from .sqlite import SQLite
 
 __all__ = [
+    "BROKER_SCHEME",
     "OFFLINE_URLS",
     "async_url",
+    "broker_label",
     "consumer_url",
     "database_label",
     "database_of",
@@ -31,6 +33,8 @@ __all__ = [
 ]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
+BROKER_SCHEME = "sqlqueue+"
+"""Turns a database URL into a broker URL for Celery."""
 SCHEMES = {
     "postgres": "postgresql",
     "pgsql": "postgresql",
@@ -73,6 +77,15 @@ def database_label(connection: sa.Connection) -> str:
     if dialect.name == "sqlite" and place and not place.startswith("file:"):
         place = str(Path(place).absolute())  # two workers may mean different files by the same relative path
     return f"{title} {version}" + (f" ({place})" if place else "")
+
+
+def broker_label(source: URL | Engine) -> str:
+    """
+    The database as a broker URL, for display. The query is left out, as it may hold a password too.
+    """
+    url = source if isinstance(source, URL) else source.url
+    plain = url.set(drivername=url.get_backend_name(), query={})
+    return BROKER_SCHEME + plain.render_as_string(hide_password=True)
 
 
 def missing_file(source: URL | Engine) -> str | None:
@@ -127,6 +140,7 @@ def read_url(url: str | URL) -> URL:
     if isinstance(url, str):
         url = url.strip()
         url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
+        url = url.removeprefix(BROKER_SCHEME)
     return make_url(url)
 
 

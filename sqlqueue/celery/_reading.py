@@ -1,0 +1,70 @@
+"""
+The queries behind Celery's read-only questions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import TypeVar
+
+import sqlalchemy as sa
+from kombu.exceptions import OperationalError
+
+from .._admin.states import in_state
+from .._consumer.lanes import find_lanes, in_lane
+from .._database import DATABASE_ERRORS, by_ready_index, first_line, now
+from .._database.schema import FAR, Tables
+from .._driver.states import lease_end, leased_by
+from .._queue import parts_of
+from .._tasks.bridge import Bridge
+
+__all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
+
+T = TypeVar("T")
+
+
+class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
+    """
+    The database cannot be read. Probes expect Kombu's error.
+    """
+
+
+def read_shards(bridge: Bridge, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:
+    """
+    Call `query(connection, tables)` on each shard. Returns the results by the name of the shard.
+
+    Args:
+        needs_all: otherwise one is enough, so that a probe does not restart all workers because one shard is down.
+    """
+    results = {}
+    shards = bridge.each_shard()
+    for shard in shards:
+        database = parts_of(shard).database
+        try:
+            results[database.shard] = database.read(partial(query, tables=database.tables))
+        except DATABASE_ERRORS as error:
+            if needs_all or (shard is shards[-1] and not results):
+                raise Unreachable(f"sqlqueue cannot read its database: {first_line(error)}") from error
+    return results
+
+
+def count_due(connection: sa.Connection, tables: Tables, queue: str) -> int:
+    due = sa.select(sa.func.count()).select_from(tables.jobs).where(in_state(tables, "pending"))
+    lanes = find_lanes(connection, tables, [queue]) if queue.isascii() else ()  # MySQL refuses to compare other names
+    queries = [by_ready_index(due.where(*in_lane(tables, lane)), tables) for lane in lanes]
+    return sum(connection.execute(query).scalar_one() for query in queries)
+
+
+def held_jobs(connection: sa.Connection, tables: Tables, workers: Collection[str]) -> list[sa.RowMapping]:
+    """
+    The jobs that these workers have claimed and not settled. Reads the scheduled jobs too, but not the backlog.
+    """
+    jobs = tables.jobs
+    columns = sa.select(jobs, leased_by(jobs).label("worker"), sa.literal("running").label("state"))
+    not_due = columns.where(jobs.c.available_at.between(now(), FAR))
+    held = not_due.where(leased_by(jobs).in_(workers), lease_end(jobs) > now())
+    rows: list[sa.RowMapping] = []
+    for lane in find_lanes(connection, tables, ()):
+        rows += connection.execute(by_ready_index(held.where(*in_lane(tables, lane)), tables)).mappings()
+    return rows
