@@ -16,7 +16,6 @@ from celery import Celery
 from .._admin.worker_descriptions import HealthyWorker, healthy_workers
 from .._database.schema import Tables
 from .._database.versions import require_v4
-from .._jobs.tasks import ADAPTER_JOBS
 from .._tasks.bridge import Bridge
 from ._active import describe_active
 from ._reading import held_jobs, read_shards
@@ -65,9 +64,8 @@ def _active(bridge: Bridge, workers: Iterable[HealthyWorker], *, safe: bool) -> 
     replies: dict[str, Any] = {_node_name(worker): [] for worker in by_name.values()}
     for shard, rows in read_shards(bridge, partial(held_jobs, workers=list(by_name)), needs_all=True).items():
         for row in rows:
-            if not row["name"].startswith(ADAPTER_JOBS):
-                worker = by_name[row["worker"]]
-                replies[_node_name(worker)].append(describe_active(row, shard, worker, safe=safe))
+            worker = by_name[row["worker"]]
+            replies[_node_name(worker)].append(describe_active(row, shard, worker, safe=safe))
     return replies
 
 
