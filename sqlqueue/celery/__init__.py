@@ -18,9 +18,10 @@ from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
 from ._bootstep import bootstep_for
-from ._control import Control, connection
+from ._control import Control
 from ._events import drop_events
 from ._sending import Producer
+from ._transport import connection
 
 __all__ = ["attach", "queue_of", "take_over"]
 

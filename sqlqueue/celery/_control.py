@@ -25,9 +25,8 @@ from .._tasks.bridge import Bridge
 from ..errors import LockTimeout, NotConfigured
 from ._events import NO_EVENTS
 from ._inspecting import QUESTIONS, answer
-from ._transport import connection
 
-__all__ = ["NO_EVENTS", "Control", "check_settings", "connection", "revocation_keys"]
+__all__ = ["Control", "check_settings", "revocation_keys"]
 
 REPLACEMENTS = {
     "report": "queue.workers(), or «sqlqueue status»",

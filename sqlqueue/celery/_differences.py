@@ -17,7 +17,7 @@ from celery import Celery, Task, signals
 from .._jobs.tasks import Process
 from .._telemetry.logs import log
 from ..errors import NotConfigured
-from ._control import NO_EVENTS
+from ._events import NO_EVENTS
 
 __all__ = [
     "IN_THREADS",

@@ -26,8 +26,9 @@ from .._tasks.runs import current_task
 from .._tasks.text import not_json, parse
 from .._telemetry.logs import warn
 from ..errors import ArgumentError, NotConfigured, OptionError
-from ._control import check_settings, connection, revocation_keys
+from ._control import check_settings, revocation_keys
 from ._library import CeleryLibrary
+from ._transport import connection
 
 __all__ = ["Producer"]
 

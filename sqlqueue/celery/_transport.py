@@ -1,5 +1,5 @@
 """
-What an attached application gets for a connection to its broker. It can probe the database and count a queue.
+What an attached application gets for a connection to its broker. It can probe the database, and count or purge a queue.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ __all__ = ["Transport", "connection"]
 NAME = "sqlqueue"
 NO_BROKER = (
     "this application has no broker, so its channels have no {}. Send tasks through the application, "
-    f"run them with «celery worker» or «sqlqueue work», and delete them with app.control.purge(); {NO_EVENTS}"
+    f"and run them with «celery worker» or «sqlqueue work»; {NO_EVENTS}"
 )
 
 TRANSPORT_ALIASES[NAME] = f"{__name__}:Transport"  # `celery report` gives the broker URL to Kombu
@@ -58,6 +58,9 @@ class Channel(base.StdChannel):  # type: ignore[misc]  # Kombu has no types
         workers = [worker.info for found in by_shard.values() for worker in found]
         consumers = {worker.name for worker in workers if not worker.queues or queue in worker.queues}
         return QueueCounts(queue, sum(due.values()), len(consumers))
+
+    def queue_purge(self, queue: str = "", **options: object) -> int:
+        return sum(shard.clear(queue) for shard in self._bridge.each_shard())
 
     def close(self) -> None:
         return

@@ -14,6 +14,8 @@ import kombu
 import pytest
 import sqlalchemy as sa
 from celery.beat import Scheduler
+from celery.bin.celery import celery as command
+from click.testing import CliRunner
 from kombu.exceptions import OperationalError
 
 from sqlqueue import NotConfigured, Queue, Sensitive, UnusableDatabase
@@ -182,7 +184,14 @@ def test_a_passive_declaration_counts_due_tasks_and_workers(app, queue):
                 assert kombu.Queue("größe")(connection).queue_declare(passive=True).message_count == 0
 
 
-@pytest.mark.parametrize("operation", ["queue_declare", "basic_get", "queue_purge"])
+def test_the_command_purge_empties_the_queues_that_it_is_given(app, queue):
+    for name in ("mail", "mail", "bills"):
+        app.send_task("any", queue=name)
+    assert "Purged 2 messages" in CliRunner().invoke(command, ["-A", app, "purge", "-f", "-Q", "mail"]).output
+    assert [job.queue for job in queue.find() if job.name == "any"] == ["bills"]
+
+
+@pytest.mark.parametrize("operation", ["queue_declare", "basic_get", "queue_delete"])
 def test_other_operations_of_a_channel_raise(app, operation):
     channel = app.connection().default_channel
     with pytest.raises(NotConfigured, match="no broker"):
