@@ -19,6 +19,7 @@ __all__ = [
     "calling_before_end",
     "choosing_shard",
     "mark_closed_sessions",
+    "replacing_begin",
     "replacing_commit",
     "simulating_flush",
 ]
@@ -59,6 +60,22 @@ def calling_before_end(session: Session | sa.Connection, callback: Callable[[], 
 
     names = ("rollback", "close", "reset") if isinstance(session, Session) else ("commit", "rollback")
     return _replacing(session, **{name: partial(end, getattr(session, name)) for name in names})
+
+
+def replacing_begin(session: Session | sa.Connection, take: Callable[[], object]) -> AbstractContextManager[None]:
+    """
+    Inside the block, let `begin()` return the open transaction that `take` returns, if any.
+
+    SQLAlchemy would raise before it fires any event.
+    """
+    original: Callable[..., object] = session.begin
+
+    def begin(*args: object, **kwargs: object) -> object:
+        is_nested = any(args) or kwargs.get("nested")
+        taken = None if is_nested else take()
+        return taken or original(*args, **kwargs)
+
+    return _replacing(session, begin=begin)
 
 
 def replacing_commit(session: Session | sa.Connection, refuse: Callable[[], NoReturn]) -> AbstractContextManager[None]:

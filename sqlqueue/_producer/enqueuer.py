@@ -89,10 +89,12 @@ class Enqueuer:
         block = current_block(self)
         if block is None or self._is_faked() or not block.is_joinable:
             send_now()
-        elif block.session is block.sync:
-            self.enqueue(job)
-        else:
-            add_send(block.sync, job, send_now)
+            return
+        with block.sending():
+            if block.session is block.sync:
+                self.enqueue(job)
+            else:
+                add_send(block.sync, job, send_now)
 
     def would_wait_for_itself(self, database: QueueDatabase) -> bool:
         """

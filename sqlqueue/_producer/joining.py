@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
@@ -17,7 +18,7 @@ from sqlalchemy.orm import Session, scoped_session
 from .._database.connections.sessions import sync_session
 from .._database.queue_database import is_async_instance
 from .._jobs.context import current_run
-from .._patches.sessions import calling_before_end
+from .._patches.sessions import calling_before_end, replacing_begin
 from .after_commit import ON_BEGIN
 from .pending_sends import watch_commit
 
@@ -42,6 +43,8 @@ class Block:
     transaction: object = None
     """The Session's first transaction. Compared by identity, so the order of listeners does not matter."""
     has_transaction_ended: bool = False
+    begun_by_send: object = None
+    """The transaction that a send has begun, until the application's own `begin()` takes it over."""
 
     @property
     def is_joinable(self) -> bool:
@@ -50,9 +53,33 @@ class Block:
         """
         if self.has_transaction_ended or (isinstance(self.sync, sa.Connection) and self.sync.closed):
             return False
+        if isinstance(self.sync, sa.Connection) and _is_django_in_autocommit(self.sync):
+            return False
         root = self.sync.get_transaction()
         is_ending = root is not None and not root.is_active  # as in a listener of after_commit
         return self.transaction in (None, root) and not is_ending
+
+    @contextmanager
+    def sending(self) -> Iterator[None]:
+        """
+        Note whether the send in this block begins the transaction, which the application does not expect of it.
+        """
+        if self.sync.in_transaction():
+            yield
+            return
+        if isinstance(self.sync, Session) and not self.sync.autobegin:
+            self.sync.begin()
+        try:
+            yield
+        finally:
+            blocks = (block for block in _blocks.get() if block.sync is self.sync and block.is_open)
+            outermost = next(blocks, self)
+            outermost.begun_by_send = self.sync.get_transaction()
+
+    def take_transaction(self) -> object:
+        begun = self.begun_by_send
+        self.begun_by_send = None
+        return begun if begun is self.sync.get_transaction() else None
 
     def note_transaction(self) -> None:
         self.transaction = self.transaction or self.sync.get_transaction()
@@ -111,6 +138,23 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
 def _watch_idle(block: Block, cleanup: ExitStack) -> None:
     """
     Notice the end of a transaction that has not begun. A later send would begin another, which nobody commits.
+
+    Also let the application call `begin()` after a send.
     """
     if not block.sync.in_transaction():
         cleanup.enter_context(calling_before_end(block.sync, block.end_transaction))
+        cleanup.enter_context(replacing_begin(block.sync, block.take_transaction))
+
+
+def _is_django_in_autocommit(connection: sa.Connection) -> bool:
+    """
+    Whether the connection is borrowed from Django, which has no transaction on it, as in a hook of `on_commit`.
+
+    Django commits on the driver, so SQLAlchemy fires no event.
+    """
+    djangos = getattr(sys.modules.get("django.db"), "connections", None)
+    if djangos is None or not sys.modules["django.conf"].settings.configured or connection.invalidated:
+        return False
+    proxy: Any = connection.connection.dbapi_connection
+    driver = getattr(proxy.cursor, "__self__", proxy)  # the application's proxy passes the driver's methods on
+    return any(django.connection is driver and django.autocommit for django in djangos.all())

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+from contextlib import suppress
 
 import dramatiq
 import pytest
@@ -342,3 +343,54 @@ def test_with_shards_a_send_names_one_or_takes_the_default(make_app, tmp_path):
         revoked.revoke()
         ran = {run.arguments.value: run.shard for run in queue.drain() if run.name == "note"}
     assert ran == {"default": "eu", "named": "us", "joined": "us", "link": "us"}
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("kind", [*OPENERS, "without autobegin"])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_send_before_begin_is_part_of_that_transaction(send, sent, queue, engine, kind, fails):
+    session = OPENERS[kind](engine) if kind in OPENERS else Session(engine, autobegin=False)
+    with queue.joining(session):
+        with queue.joining(session):
+            send("before")
+        with suppress(InterruptedError), session.begin():
+            send("inside")
+            assert sent() == []
+            with pytest.raises(sa.exc.InvalidRequestError, match="already"):
+                session.begin()
+            if fails:
+                raise InterruptedError
+        send("afterwards")
+    session.close()
+    assert sent() == ["before", "inside"] * (not fails) + ["afterwards"]
+
+
+@pytest.mark.any_database
+def test_neither_a_savepoint_nor_a_later_begin_gets_the_transaction_of_a_send(send, sent, queue, engine):
+    with Session(engine) as session, queue.joining(session):
+        send("kept")
+        session.begin_nested().rollback()
+        session.commit()
+        with session.begin() as second:
+            assert second.is_active
+    assert sent() == ["kept"]
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_send_before_begin_is_part_of_an_async_transaction(send, sent, queue, async_engine, fails):
+    async with AsyncSession(async_engine) as session:
+        with queue.joining(session), suppress(InterruptedError):
+            send("before")
+            async with session.begin():
+                send("inside")
+                if fails:
+                    raise InterruptedError
+    assert sent() == ["before", "inside"] * (not fails)
+
+
+@pytest.mark.any_database
+def test_a_connection_in_autocommit_is_refused(send, queue, engine):
+    connection = engine.connect().execution_options(isolation_level="AUTOCOMMIT")
+    with connection, queue.joining(connection), pytest.raises(NotTransactional):
+        send("refused")
