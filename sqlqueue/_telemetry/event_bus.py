@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -165,7 +166,11 @@ def plain_function(function: F, what: str) -> F:
 def complain(what: str, function: object, error: BaseException) -> None:
     """
     Log an exception from one of the application's callbacks, which is otherwise ignored.
+
+    Dramatiq's time limit or shutdown is raised again. It is meant for the actor whose send has called the callback.
     """
+    if issubclass(type(error), getattr(sys.modules.get("dramatiq.threading"), "Interrupt", ())):
+        raise error
     _leave_out_context(error)
     failure = Failure.from_exception(error)
     log.error(
