@@ -58,7 +58,7 @@ class GreenletWatch(Watch):
             if self._gevent.getcurrent() is not self._greenlet:
                 return call(*args, **kwargs)
             time.sleep(0)  # yield to the greenlet that enforces timeouts: the handler may yield nowhere else
-            if self.fired and self._may_raise and not self._shields:
+            if self.fired and self._may_raise and not (self._shields or self.is_held):
                 self._may_raise = False
                 raise self.error(self.text)
             self._shields += 1
@@ -81,7 +81,7 @@ class GreenletWatch(Watch):
         return format_stack(frames_from(self._greenlet.gr_frame))
 
     def _throw(self) -> None:
-        if self._may_raise and self._shields:
+        if self._may_raise and (self._shields or self.is_held):
             self._loop.timer(BUSY_PAUSE).start(self._throw)
         elif self._may_raise:
             self._may_raise = False

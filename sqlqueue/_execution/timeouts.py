@@ -71,6 +71,12 @@ class Watch:
         """The handler has run too long."""
         self.is_pending = False
         """The interruption was held back or dropped, and has to be tried again."""
+        self.held_until = 0.0
+        """A plain handler is not interrupted before this time."""
+
+    @property
+    def is_held(self) -> bool:
+        return time.monotonic() < self.held_until
 
     def start(self) -> None:
         self.due = time.monotonic() + self.seconds
@@ -184,17 +190,20 @@ class ThreadWatch(Watch):
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
             if self._is_running and (self.is_pending or not self.fired):
-                must_wait = is_fragile(_frames_of_thread(self._thread))
+                must_wait = self.is_held or is_fragile(_frames_of_thread(self._thread))
                 self.is_pending = must_wait
                 if not must_wait:
                     _DropNotice.register(self._thread, self)
-                    _set_async_exception(self._thread, self.error)
+                    self._send()
                 self.fired = True
             self._lock.release()
         return self.fired
 
     def stack(self) -> str:
         return format_stack(_frames_of_thread(self._thread))
+
+    def _send(self) -> None:
+        _set_async_exception(self._thread, self.error)
 
     def _finish(self) -> None:
         """

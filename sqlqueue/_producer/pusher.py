@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
@@ -66,11 +66,18 @@ from .late_pushes import refuse_if_ended
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
 
-__all__ = ["Interceptor", "Pusher", "Recipient", "writing_arguments"]
+__all__ = ["Interceptor", "Pusher", "Recipient", "SizedJob", "writing_arguments"]
 
 T = TypeVar("T")
 
 MAX_SIGNAL_BYTES = 64 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class SizedJob(BoundJob):
+    """
+    A job whose size has been accepted already, perhaps by a higher limit than `max_payload`.
+    """
 
 
 class Recipient(Protocol):
@@ -122,7 +129,7 @@ class Pusher:
         self._database = database
         self._tables = database.tables
         self._listeners = listeners
-        self._max_payload = max_payload
+        self.max_payload = max_payload
         self._interceptors: list[Interceptor] = []
 
     def add_shard(self, name: str, listeners: Listeners) -> Pusher:
@@ -481,13 +488,14 @@ class Pusher:
         if any(job.options.fair_by for job in jobs):
             require_v3(connection, self._tables, "fair_by")
 
-    def checked_task(self, name: str, payload: str, given: PushOptions) -> BoundJob:
+    def checked_task(self, name: str, payload: str, given: PushOptions, *, is_sized: bool) -> BoundJob:
         """
         Bind a task, and do all that a push does before it writes.
 
         Its message is encrypted whether the task is sensitive or not.
         """
-        job = BoundJob(name, payload, self.registry.push_options(name, given), self)
+        kind = SizedJob if is_sized else BoundJob
+        job = kind(name, payload, self.registry.push_options(name, given), self)
         job = self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
         pusher = self._shards.get(str(job.options.shard), self)
         return replace(pusher._prepare(job, {}), pusher=self)  # noqa: SLF001  # a Pusher
@@ -510,7 +518,7 @@ class Pusher:
             raise TypeError(f"expected a bound job from job.bind(…), got {type(job).__name__}")
         if job.options.shard is not None and self._database.on_shard(job.options.shard).shard != self.shard:
             raise OptionError(f"shard: {job.name} names another shard than {self.shard}")
-        if len(job.payload) > self._max_payload:
+        if len(job.payload) > self.max_payload:
             self._check_size(job)
         job = job.for_push()
         if self.registry.keyring.ids:
@@ -533,8 +541,10 @@ class Pusher:
         """
         Check `max_payload`, which applies to the plain text. An encrypted payload was checked before its encryption.
         """
-        if len(job.payload) > self._max_payload and not is_encrypted(from_json(job.payload)):
-            size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
+        if isinstance(job, SizedJob):
+            return
+        if len(job.payload) > self.max_payload and not is_encrypted(from_json(job.payload)):
+            size = f"{len(job.payload)} bytes as JSON, more than max_payload={self.max_payload}"
             raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
 
     def _after_writing(

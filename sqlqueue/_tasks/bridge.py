@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from .._arguments.serialization import from_json, to_json
 from .._arguments.task_payloads import StoredTask, task_entry, write_task
-from .._database import DATABASE_ERRORS, kind_of
+from .._database import DATABASE_ERRORS, database_of, kind_of
 from .._jobs.context import current_run
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.job import BoundJob, Pushed
@@ -23,14 +23,18 @@ from .._jobs.outcomes import Resent, Rewrite, Status
 from .._jobs.session_types import AnySession
 from .._jobs.tasks import Library, Task
 from .._lifecycle.notices import NOTICE_NAMES, notice_of
-from .._producer.pusher import Pusher
+from .._producer.pusher import Pusher, SizedJob
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, LockTimeout, OptionError, RegistrationError
-from .runs import TaskRun
+from .runs import TaskRun, current_task
 from .text import job_name
 
 __all__ = ["SEND_OPTIONS", "Bridge", "clamped"]
 
+T = TypeVar("T")
+
+MAX_PASSED_ON = 16 * 1024 * 1024
+"""The size limit of messages that carry results, which no caller could make smaller."""
 SEND_OPTIONS = ("fair_by", "max_attempts", "on_conflict", "ordered_by", "shard", "unique", "unique_for", "unique_until")
 """Our options that a send can have beside those of its library."""
 
@@ -40,7 +44,7 @@ def clamped(priority: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _UniqueSend(BoundJob):
+class _UniqueSend(SizedJob):
     """
     The send of a unique task. A duplicate never runs, so a notice tells any sender that waits for its result.
     """
@@ -56,7 +60,8 @@ class _UniqueSend(BoundJob):
             "error": "another task holds its unique key",
         }
         for notice in notice_of(str(self.options.queue), from_json(self.payload), ending):
-            self.pusher.push(session, replace(notice, options=replace(notice.options, shard=self.options.shard)))
+            options = replace(notice.options, shard=self.options.shard)
+            self.pusher.push(session, SizedJob(notice.name, notice.payload, options, notice.pusher))
         return pushed
 
     def _repeats(self, session: AnySession, holder: int) -> bool:
@@ -139,13 +144,27 @@ class Bridge:
         payload = write_task(task, self._parameters(name))
         if '"kwargs":' in payload and _carries_message(task) and registry.may_hold_secrets():
             payload = write_task(task, self._parameters(name), hides_arguments=True)
-        job = self._pusher.checked_task(name, payload, options)
+        job = self._checked(name, payload, options, task.entry["id"])
         if job.options.on_conflict == "replace":
             raise OptionError(
                 f'on_conflict: {name} is a task, where "replace" is not possible: '
                 "its library would never learn that the message was replaced"
             )
         return _UniqueSend(job.name, job.payload, job.options, job.pusher) if job.options.unique else job
+
+    def _checked(self, name: str, payload: str, options: PushOptions, id: str) -> BoundJob:
+        """
+        What the library sends after a task may exceed `max_payload`, and so may a retry, which repeats such a message.
+        """
+        run = current_task() if len(payload) > self._pusher.max_payload else None
+        if run is None or not (run.has_returned or run.id == id):
+            return self._pusher.checked_task(name, payload, options, is_sized=False)
+        limit = max(MAX_PASSED_ON, self._pusher.max_payload)
+        if len(payload) > limit:
+            raise _too_large(name, len(payload), limit, "a higher max_payload raises it")
+        job = self._pusher.checked_task(name, payload, options, is_sized=True)
+        _check_server_limit(job, run)
+        return job
 
     def _parameters(self, name: str) -> Sequence[str]:
         """
@@ -184,25 +203,56 @@ class Bridge:
                     f"shard: give the send of {job.name} shard=…, or the {self._library} adapter a default_shard"
                 )
             job = replace(job, options=replace(job.options, shard=self.default_shard))
-        # Inside a run this may be the next link of a task that is done. A short outage must not break its chain.
-        until = 0.0 if run is None else time.monotonic() + run.delivery.lease_seconds
-        while True:
-            try:
-                job.enqueue_now()
-            except (*DATABASE_ERRORS, LockTimeout) as error:
-                if isinstance(error, LockTimeout):
-                    is_transient = error.__cause__ is not None
-                else:
-                    is_transient = kind_of(error).is_transient
-                if is_transient and time.monotonic() < until:
-                    time.sleep(RETRY_DELAY)
-                    continue
-                if isinstance(error, LockTimeout):
-                    hint = "To let it join your transaction, use queue.joining(session)."
-                    error.add_note(f"That call was the send of {job.name}. {hint}")
-                raise
-            else:
-                return
+        try:
+            _patiently(job.enqueue_now)
+        except LockTimeout as error:
+            hint = "To let it join your transaction, use queue.joining(session)."
+            error.add_note(f"That call was the send of {job.name}. {hint}")
+            raise
 
     def each_shard(self) -> list[Queue]:
         return [self.queue.shard(name) for name in self.queue.shards] or [self.queue]
+
+
+def _patiently(call: Callable[[], T]) -> T:
+    """
+    Inside a run, try again for the length of a lease. A short outage must not break the chain of a task that is done.
+    """
+    run = current_run()
+    until = 0.0 if run is None else time.monotonic() + run.delivery.lease_seconds
+    task = current_task()
+    if task is not None and not task.has_returned:
+        until = min(until, task.soft_deadline)
+    while True:
+        try:
+            return call()
+        except (*DATABASE_ERRORS, LockTimeout) as error:
+            is_transient = (
+                error.__cause__ is not None if isinstance(error, LockTimeout) else kind_of(error).is_transient
+            )
+            left = until - time.monotonic()
+            if not is_transient or left <= 0:
+                raise
+            time.sleep(min(RETRY_DELAY, left))
+
+
+def _check_server_limit(job: BoundJob, run: TaskRun) -> None:
+    """
+    A settlement writes the message again, as a retry or a notice. If the server refused that, the job could never end.
+    """
+    store = run.run.host.store
+    if store is None:
+        return
+    read = partial(store.read, lambda connection, tables: database_of(connection.dialect).max_row_bytes(connection))
+    limit, reason = _patiently(run.run.shielded(read))
+    # Notices that are written together are escaped twice: as JSON, and by the driver.
+    size = len(job.payload) + 3 * sum(map(job.payload.count, "\\\"'"))
+    if size > limit:
+        raise _too_large(job.name, size, limit, reason)
+
+
+def _too_large(name: str, size: int, limit: int, reason: str) -> ArgumentError:
+    return ArgumentError(
+        f"payload: the message for {name} takes {size:,} bytes, and the limit is {limit:,} ({reason}): "
+        "store large results elsewhere, and return their keys"
+    )

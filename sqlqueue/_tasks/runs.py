@@ -4,6 +4,7 @@ One run of a task, as the sends inside it and its adapter see it.
 
 from __future__ import annotations
 
+import math
 import threading
 import uuid
 from collections.abc import Callable, Iterator
@@ -41,8 +42,11 @@ class TaskRun:
         self.resent: Resent | None = None
         """Its own retry, which the settlement writes."""
         self.has_returned = False
-        """Its function has ended. What is sent from now on is sent by the library."""
+        """Its function has ended, and it is the library that sends: a link, a callback or the body of a chord."""
         self.failed_send: Exception | None = None
+        """The error of such a send, which the library may only log."""
+        self.soft_deadline = math.inf
+        """When its soft time limit is due, by the monotonic clock. Infinite once a send knows that it was raised."""
         _current.set(self)
 
     def made_up_id(self) -> str:

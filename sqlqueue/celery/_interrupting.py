@@ -9,19 +9,25 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeVar
 
 from celery.exceptions import SoftTimeLimitExceeded
 
 from .._execution.gevent_timeouts import GreenletWatch, threads_are_greenlets
-from .._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts
+from .._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
 from .._jobs.tasks import Interrupted
 from .._tasks.runs import TaskRun
 
-__all__ = ["Interruptions"]
+__all__ = ["Interruptions", "holding_soft_limit"]
 
 T = TypeVar("T")
+
+TIME_TO_END = 1.0
+"""Seconds for which a soft limit spares a task that is ending anyway."""
+
+_soft_limit: ContextVar[_SoftLimit | None] = ContextVar("sqlqueue_soft_limit", default=None)
 
 
 class Interruptions:
@@ -38,11 +44,13 @@ class Interruptions:
 
     def call(self, call: Callable[[], T], run: TaskRun, soft_limit: float | None) -> T:
         kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
-        if soft_limit and kind is ThreadWatch and threading.current_thread() is threading.main_thread():
-            call = partial(_until_signal, call, soft_limit)
-        elif soft_limit:
-            soft = kind(self._timeouts, soft_limit, run.delivery, SoftTimeLimitExceeded)
+        if soft_limit:
+            takes_signals = kind is ThreadWatch and threading.current_thread() is threading.main_thread()
+            soft_kind = _SignalWatch if takes_signals else kind
+            soft = soft_kind(self._timeouts, soft_limit, run.delivery, SoftTimeLimitExceeded)
             soft.stuck_at = math.inf  # a task may catch it and go on
+            _soft_limit.set(_SoftLimit(soft, run))
+            run.soft_deadline = time.monotonic() + soft_limit
             call = partial(soft.run, call)
         if run.run.host.is_child:  # a cancellation kills its process
             return call()
@@ -64,25 +72,67 @@ class Interruptions:
             has_ended = True
 
 
-def _until_signal(call: Callable[[], T], seconds: float) -> T:
+def holding_soft_limit(send: Callable[[], T], run: TaskRun) -> T:
     """
-    Enforce a soft limit with a signal, as Celery's prefork pool does.
+    Make a send, and raise a soft limit that falls inside it afterwards.
+
+    The limit is an ordinary exception, which the pool, the drivers and the callers of listeners would swallow.
+    """
+    limit = _soft_limit.get()
+    if limit is None or limit.run is not run or limit.thread != threading.get_ident() or limit.is_sending:
+        return send()
+    return limit.hold_during(send)
+
+
+class _SoftLimit:
+    def __init__(self, watch: Watch, run: TaskRun) -> None:
+        self.run = run
+        self.thread = threading.get_ident()
+        self.is_sending = False
+        self._watch = watch
+
+    def hold_during(self, send: Callable[[], T]) -> T:
+        earlier_retry = self.run.resent
+        self._watch.shielded(self._hold)()
+        try:
+            return send()
+        finally:
+            self._release(is_ending=self.run.has_returned or self.run.resent is not earlier_retry)
+
+    def _hold(self) -> None:
+        self.is_sending = True
+        self._watch.held_until = math.inf
+        if self._watch.was_raised_here():
+            self.run.soft_deadline = math.inf
+
+    def _release(self, *, is_ending: bool) -> None:
+        self.is_sending = False
+        now = time.monotonic()
+        if is_ending:  # Celery would take the limit for a failure of the send, and reject the task or fail its chord
+            self.run.soft_deadline = max(self.run.soft_deadline, now + TIME_TO_END)
+        if now >= self.run.soft_deadline:
+            self.run.soft_deadline = math.inf
+            raise SoftTimeLimitExceeded
+        self._watch.held_until = self.run.soft_deadline
+
+
+class _SignalWatch(ThreadWatch):
+    """
+    Enforces a soft limit with a signal, as Celery's prefork pool does.
 
     Unlike an exception that another thread sets, a signal also ends a sleep or a read.
     """
-    is_running = True
 
-    def interrupt(*signal_and_frame: Any) -> None:
-        if is_running:
-            raise SoftTimeLimitExceeded
+    def run(self, call: Callable[[], T]) -> T:
+        previous = signal.signal(signal.SIGUSR1, self._raise)
+        try:
+            return super().run(call)
+        finally:
+            signal.signal(signal.SIGUSR1, previous)
 
-    previous = signal.signal(signal.SIGUSR1, interrupt)
-    timer = threading.Timer(seconds, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))
-    try:
-        timer.start()
-        return call()
-    finally:
-        is_running = False
-        timer.cancel()
-        timer.join()  # so that no signal comes after the handler is gone
-        signal.signal(signal.SIGUSR1, previous)
+    def _send(self) -> None:
+        signal.pthread_kill(self._thread, signal.SIGUSR1)
+
+    def _raise(self, *signal_and_frame: Any) -> None:
+        if self._is_running:
+            raise self.error

@@ -19,7 +19,7 @@ from celery import exceptions, states
 
 from .._arguments.task_payloads import StoredTask
 from .._jobs.failure import Reason
-from .._jobs.outcomes import Status
+from .._jobs.outcomes import Fail, Status
 from .._tasks.runs import TaskRun, current_task
 from ._requests import WorkerInfo, counts_in_sorted_set, make_request, state_of, wait_for_chord
 
@@ -36,7 +36,8 @@ def tell(worker: WorkerInfo, stored: StoredTask) -> None:
     reason = ending["reason"]
     text = ending.get("error") or ending["reason"]
     task = app.tasks.get(name) or app.tasks["celery.accumulate"]  # any task can stand in for an unknown one
-    request, rejections = make_request(worker, TaskRun(stored), task, stored)
+    run = TaskRun(stored)
+    request, rejections = make_request(worker, run, task, stored)
     context = Context(request.request_dict)
     backend = task.backend
     fail = partial(backend.mark_as_failure, request.id, store_result=request.store_errors)
@@ -63,6 +64,8 @@ def tell(worker: WorkerInfo, stored: StoredTask) -> None:
         request.on_failure(_info(error))
         if any(rejections):  # Celery would requeue it, but it has used its attempts
             fail(error, request=context)
+    if run.failed_send is not None:  # another attempt may find the chord closed, and send nothing
+        raise Fail(f"Celery could not send what follows {name}") from run.failed_send
 
 
 def _revoke(request: Any, reason: str, *, is_running: bool) -> None:

@@ -21,11 +21,13 @@ from celery import Task, exceptions, signals, states
 
 from .._arguments.task_payloads import StoredTask
 from .._jobs.context import context_of
+from .._jobs.outcomes import Fail
 from .._tasks.bridge import Bridge
 from .._tasks.runs import TaskRun
 from ..middleware import RateLimited
 from ._interrupting import Interruptions
 from ._requests import WorkerInfo, make_request, state_of, wait_for_chord
+from ._retries import NOT_SENT, RetryWatch
 
 __all__ = ["Runner"]
 
@@ -53,6 +55,7 @@ class Runner:
             wait_for_chord(request)
         run.id = request.id
         run.retries = request.request_dict.get("retries") or 0
+        retries = RetryWatch(task, run)
         problem = self._trace(run, task, request)
         error = problem.retval if problem else None
         row = run.delivery
@@ -69,9 +72,18 @@ class Runner:
             # The notice may have come before the tracer stored RETRY, which nothing would ever replace.
             lost = exceptions.WorkerLostError("its job has ended during the run")
             task.backend.store_result(request.id, lost, states.FAILURE)
-        if isinstance(error, exceptions.Retry):
-            error = error.exc or error
-        run.end(error, is_failure=problem is not None and problem.state in (states.FAILURE, states.REJECTED))
+        is_failure = problem is not None and problem.state in (states.FAILURE, states.REJECTED)
+        if isinstance(error, exceptions.Retry) and not retries.was_sent(error):
+            # The backend keeps RETRY and no errback runs, because a deferred send may still succeed.
+            unsent = Fail(NOT_SENT)
+            unsent.__cause__ = error.exc or error
+            run.end(unsent, is_failure=True)
+        elif isinstance(error, exceptions.Retry):
+            run.end(error.exc or error, is_failure=is_failure)
+        elif run.failed_send is not None and not is_failure:
+            run.end(run.failed_send, is_failure=True)
+        else:
+            run.end(error, is_failure=is_failure)
 
     def _trace(self, run: TaskRun, task: Task, request: Any) -> trace.TraceInfo | None:
         """

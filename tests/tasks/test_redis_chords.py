@@ -62,3 +62,12 @@ def test_the_body_is_sent_when_the_lock_of_a_dead_member_has_expired(app, queue,
     Clock(queue).advance(2)
     queue.drain()
     assert (app.backend.get_result(body), queue.find()) == (2, [])
+
+
+@pytest.mark.parametrize(("size", "state", "failed"), [(30_000, "SUCCESS", []), (430_000, "FAILURE", ["part"])])
+def test_a_chord_with_large_results_runs_its_body_or_leaves_a_failed_job(app, queue, size, state, failed):
+    part, count = app.task(name="part")(lambda: "x" * size), app.task(name="count")(lambda parts: len(parts))
+    body = chord([part.s() for _ in range(40)], count.s()).delay()
+    queue.drain()
+    assert app.backend.get_state(body.id) == state
+    assert [job.name for job in queue.failed.list()] == failed
