@@ -13,12 +13,12 @@ from sqlalchemy import exc
 
 from .._database import ErrorKind, kind_of
 
-__all__ = ["mark_if_outage"]
+__all__ = ["as_outage"]
 
 
 class DBAPIError(exc.DBAPIError, exceptions.OperationalError):  # type: ignore[misc]  # Kombu has no types
     def __init__(self, *args: Any) -> None:
-        if len(args) == 1:  # a result backend with JSON has kept only the message
+        if len(args) == 1:  # only the message, as a result backend with JSON keeps it
             super().__init__(None, None, Exception(*args))
             self.args = args
         else:
@@ -60,13 +60,15 @@ SUBCLASSES: dict[type[Exception], type[Exception]] = {
 }
 
 
-def mark_if_outage(error: Exception) -> None:
+def as_outage(error: Exception) -> Exception | None:
     """
-    Make the error Kombu's too, if the database cannot be used now. It keeps its attributes, cause and traceback.
+    A copy of the error that is Kombu's too, if it says that the database cannot be used now.
     """
     subclass = SUBCLASSES.get(type(error))
     if subclass is None:
-        return
+        return None
     kind = kind_of(error)
-    if kind.is_transient or kind is ErrorKind.REFUSED:
-        error.__class__ = subclass
+    if not kind.is_transient and kind is not ErrorKind.REFUSED:
+        return None
+    arguments = error.__reduce__()[1]  # those of its constructor
+    return subclass(*arguments).with_traceback(error.__traceback__)

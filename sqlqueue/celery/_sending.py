@@ -32,7 +32,7 @@ from .._tasks.text import not_json, parse
 from .._telemetry.logs import warn
 from ..errors import ArgumentError, NotConfigured, OptionError
 from ._control import check_settings, revocation_keys
-from ._errors import mark_if_outage
+from ._errors import as_outage
 from ._interrupting import holding_soft_limit
 from ._library import CeleryLibrary
 from ._notices import CHORD_UNLOCK
@@ -193,8 +193,10 @@ def _send_guarded(send: Callable[..., object], /, *args: Any, **kwargs: Any) -> 
     try:
         return call() if run is None else _send_in_run(call, run)
     except Exception as error:
-        mark_if_outage(error)  # not in `publish`, where Celery would try to reconnect to a broker
-        raise
+        outage = as_outage(error)  # not in `publish`, where Celery would try to reconnect to a broker
+        if outage is None:
+            raise
+        raise outage from error.__cause__
 
 
 def _send_in_run(send: Callable[[], object], run: TaskRun) -> object:

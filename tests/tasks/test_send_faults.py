@@ -316,6 +316,7 @@ def test_a_notice_fails_if_the_errback_of_a_chord_cannot_be_sent(app, note, queu
 def test_the_error_of_an_outage_is_kombus_too(app, note, queue, engine, outage, joins):
     with Session(engine) as session, (queue if joins else Queue()).joining(session), pytest.raises(note.OperationalError) as caught:
         note.delay()
+    assert isinstance(caught.value.orig, sqlite3.OperationalError)
     app.backend.mark_as_failure("id", caught.value)
     for error in (caught.value, pickle.loads(pickle.dumps(caught.value)), app.AsyncResult("id").result):
         assert isinstance(error, sa.exc.OperationalError)
