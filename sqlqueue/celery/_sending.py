@@ -4,11 +4,8 @@ The Kombu producer that writes Celery's messages as jobs.
 
 from __future__ import annotations
 
-import inspect
-import logging
 import re
-import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import partial
@@ -25,17 +22,15 @@ from kombu.utils import json as kombu_json
 from celery import Celery
 
 from .._arguments.task_payloads import StoredTask
-from .._execution.timeouts import frames_from
+from .._database.dialects.urls import BROKER_SCHEME
 from .._tasks.bridge import SEND_OPTIONS, clamped
-from .._tasks.runs import TaskRun, current_task
+from .._tasks.runs import current_task
 from .._tasks.text import not_json, parse
 from .._telemetry.logs import warn
 from ..errors import ArgumentError, NotConfigured, OptionError
 from ._control import check_settings, revocation_keys
-from ._errors import as_outage
-from ._interrupting import holding_soft_limit
 from ._library import CeleryLibrary
-from ._notices import CHORD_UNLOCK
+from ._send_guard import send_guarded
 from ._transport import connection
 
 __all__ = ["Producer"]
@@ -68,7 +63,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         check_settings(self._app)
         if not self._is_guarding:  # not earlier: Celery reads its settings when it makes this function
             amqp = self._app.amqp
-            amqp.send_task_message = partial(_send_guarded, amqp.send_task_message)
+            amqp.send_task_message = partial(send_guarded, amqp.send_task_message)
             self._is_guarding = True
         return nullcontext(self)
 
@@ -156,10 +151,11 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         if self._first_priority is not None:
             return -1 if self._first_priority == "lowest" else 1
         broker = self._app.conf.broker_transport or self._app.conf.broker_write_url
-        if not broker:
+        if not broker or str(broker).startswith(BROKER_SCHEME):
             warn(
                 "higher priorities run first, as on RabbitMQ. "
-                'If you used Redis, call attach(…, first_priority="lowest")'
+                'If you used Redis, call attach(…, first_priority="lowest"), '
+                "or with the loader set CELERY_SQLQUEUE_FIRST_PRIORITY=lowest"
             )
         return -1 if re.search("^[^:]*(redis|sentinel|valkey)", str(broker), re.IGNORECASE) else 1
 
@@ -184,71 +180,9 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         return [queue.name for queue in found]
 
 
-def _send_guarded(send: Callable[..., object], /, *args: Any, **kwargs: Any) -> object:
-    """
-    Surrounds the send of one message, with its publish signals.
-    """
-    run = current_task()
-    call = partial(send, *args, **kwargs)
-    try:
-        return call() if run is None else _send_in_run(call, run)
-    except Exception as error:
-        outage = as_outage(error)  # not in `publish`, where Celery would try to reconnect to a broker
-        if outage is None:
-            raise
-        raise outage from error.__cause__
-
-
-def _send_in_run(send: Callable[[], object], run: TaskRun) -> object:
-    had_returned = run.has_returned
-    run.has_returned = run.is_notice or run.delivery.name == CHORD_UNLOCK or _is_sent_by_tracer()
-    try:
-        return holding_soft_limit(send, run)
-    except Exception as error:
-        if run.has_returned:
-            run.failed_send = error
-        raise
-    finally:
-        run.has_returned = had_returned
-
-
-def _is_sent_by_tracer() -> bool:
-    """
-    Whether Celery's tracer is calling a signature or the backend, and not the task's function or one of its hooks.
-
-    It has no signal between the function and those calls.
-    """
-    is_in_tracer = False
-    for frame in reversed(list(frames_from(inspect.currentframe()))[1:]):  # this frame would form a cycle
-        module = frame.f_globals.get("__name__")
-        if module == "celery.app.trace":
-            is_in_tracer |= frame.f_code.co_qualname.startswith("build_tracer.")
-        elif is_in_tracer:
-            is_backend = frame.f_code.co_qualname.endswith((".mark_as_done", ".mark_as_failure"))
-            return is_backend or module in ("celery.canvas", "celery.app.amqp")
-    return False
-
-
 def _binds(binding: Any, exchange: str, key: str) -> bool:
     if binding.exchange is None or binding.exchange.name != exchange:
         return False
     if binding.exchange.type == "topic":
         return re.match(TopicExchange(None).key_to_pattern(binding.routing_key), key) is not None
     return bool(binding.exchange.type == "fanout" or binding.routing_key == key)
-
-
-def _note_refused_body(record: logging.LogRecord) -> bool:
-    """
-    A log filter. Celery may refuse a chord's body before it makes a message, as for wrong arguments, and only logs it.
-    """
-    run = current_task()
-    error = record.exc_info[1] if record.exc_info else None
-    if run is not None and isinstance(error, Exception):
-        frames = traceback.walk_tb(error.__traceback__)
-        if any(frame.f_code.co_qualname == "Signature.delay" for frame, _ in frames):
-            run.failed_send = error
-    return True
-
-
-for _logger in ("celery.app.builtins", "celery.backends.base", "celery.backends.redis"):
-    logging.getLogger(_logger).addFilter(_note_refused_body)

@@ -132,6 +132,12 @@ def test_options_come_from_settings_or_variables(url, tmp_path, monkeypatch):
         assert queue.find()[0].priority == -3
 
 
+def test_a_priority_warns_that_its_direction_is_not_known(url):
+    app = Celery("shop", set_as_current=False, fixups=[], broker=url)
+    with pytest.warns(Warning, match="CELERY_SQLQUEUE_FIRST_PRIORITY"):
+        app.send_task("any", priority=3)
+
+
 def test_separate_urls_for_reading_and_writing_are_refused(url):
     with pytest.raises(NotConfigured, match="broker_read_url"):
         new_app(broker=url, broker_read_url="memory://").send_task("any")

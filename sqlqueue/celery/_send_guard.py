@@ -1,0 +1,82 @@
+"""
+Surrounds each send: it holds a soft time limit back, translates an outage, and notes errors that Celery only logs.
+"""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import traceback
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from .._execution.timeouts import frames_from
+from .._tasks.runs import TaskRun, current_task
+from ._errors import as_outage
+from ._interrupting import holding_soft_limit
+from ._notices import CHORD_UNLOCK
+
+__all__ = ["send_guarded"]
+
+
+def send_guarded(send: Callable[..., object], /, *args: Any, **kwargs: Any) -> object:
+    """
+    Send one message, with its publish signals.
+    """
+    run = current_task()
+    call = partial(send, *args, **kwargs)
+    try:
+        return call() if run is None else _send_in_run(call, run)
+    except Exception as error:
+        outage = as_outage(error)  # not in `publish`, where Celery would try to reconnect to a broker
+        if outage is None:
+            raise
+        raise outage from error.__cause__
+
+
+def _send_in_run(send: Callable[[], object], run: TaskRun) -> object:
+    had_returned = run.has_returned
+    run.has_returned = run.is_notice or run.delivery.name == CHORD_UNLOCK or _is_sent_by_tracer()
+    try:
+        return holding_soft_limit(send, run)
+    except Exception as error:
+        if run.has_returned:
+            run.failed_send = error
+        raise
+    finally:
+        run.has_returned = had_returned
+
+
+def _is_sent_by_tracer() -> bool:
+    """
+    Whether Celery's tracer is calling a signature or the backend, and not the task's function or one of its hooks.
+
+    It has no signal between the function and those calls.
+    """
+    is_in_tracer = False
+    for frame in reversed(list(frames_from(inspect.currentframe()))[1:]):  # this frame would form a cycle
+        module = frame.f_globals.get("__name__")
+        if module == "celery.app.trace":
+            is_in_tracer |= frame.f_code.co_qualname.startswith("build_tracer.")
+        elif is_in_tracer:
+            is_backend = frame.f_code.co_qualname.endswith((".mark_as_done", ".mark_as_failure"))
+            return is_backend or module in ("celery.canvas", "celery.app.amqp")
+    return False
+
+
+def _note_refused_body(record: logging.LogRecord) -> bool:
+    """
+    A log filter. Celery may refuse a chord's body before it makes a message, as for wrong arguments, and only logs it.
+    """
+    run = current_task()
+    error = record.exc_info[1] if record.exc_info else None
+    if run is not None and isinstance(error, Exception):
+        frames = traceback.walk_tb(error.__traceback__)
+        if any(frame.f_code.co_qualname == "Signature.delay" for frame, _ in frames):
+            run.failed_send = error
+    return True
+
+
+for _logger in ("celery.app.builtins", "celery.backends.base", "celery.backends.redis"):
+    logging.getLogger(_logger).addFilter(_note_refused_body)
