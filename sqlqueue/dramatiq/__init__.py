@@ -1,0 +1,185 @@
+"""
+A broker for Dramatiq: it defines and calls its actors, and sqlqueue stores and runs them.
+
+It needs the extra `dramatiq`.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, NoReturn
+
+from dramatiq.broker import Broker
+from dramatiq.common import current_millis, dq_name, q_name
+from dramatiq.middleware import AgeLimit, Middleware
+from dramatiq.results import Results
+
+import dramatiq
+
+from .._arguments.task_payloads import StoredTask
+from .._queue import Queue
+from .._tasks.bridge import SEND_OPTIONS, Bridge, clamped
+from .._tasks.runs import TaskRun, current_task
+from .._tasks.text import parse
+from .._telemetry.logs import log
+from ..errors import NotConfigured
+from ._library import DramatiqLibrary, checked_encoder
+
+__all__ = ["SqlQueueBroker"]
+
+NO_WORKER = (
+    "Dramatiq's own worker cannot take messages from sqlqueue: "
+    "run «sqlqueue work --app MODULE:QUEUE», or queue.drain() in a test"
+)
+LINK_OPTIONS = ("pipe_target", "on_success", "on_failure", "group_completion_uuid")
+
+
+class SqlQueueBroker(Broker):
+    """
+    Stores Dramatiq's messages as jobs of a queue, whose workers run them.
+
+    A send commits by itself, unless it is made inside `queue.joining(session)`.
+
+    Args:
+        middleware: as for Dramatiq's brokers. The default is Dramatiq's default middleware.
+        default_shard: for a queue with shards, the shard for sends that name none, outside of `joining` and of jobs.
+
+    Example:
+        `dramatiq.set_broker(SqlQueueBroker(queue))`
+    """
+
+    def __init__(
+        self, queue: Queue, *, middleware: list[Middleware] | None = None, default_shard: str | None = None
+    ) -> None:
+        self._library = DramatiqLibrary(self)
+        self._bridge = Bridge(queue, self._library, self._library.tell, default_shard)
+        super().__init__(middleware=middleware)
+
+    def declare_queue(self, queue_name: str) -> None:
+        if queue_name not in self.queues:
+            self.emit_before("declare_queue", queue_name)
+            self.queues[queue_name] = None
+            self.emit_after("declare_queue", queue_name)
+            self.delay_queues.add(dq_name(queue_name))
+            self.emit_after("declare_delay_queue", dq_name(queue_name))
+
+    def declare_actor(self, actor: dramatiq.Actor[..., Any]) -> None:
+        super().declare_actor(actor)
+        options = {"queue": actor.queue_name, "priority": clamped(-actor.priority)}
+        run = partial(self._library.run, actor.actor_name)
+        self._bridge.register([self._bridge.task(actor.actor_name, actor.fn, run, options)])
+
+    def enqueue(self, message: dramatiq.Message[Any], *, delay: int | None = None) -> dramatiq.Message[Any]:
+        run = current_task()
+        try:
+            if delay is not None:
+                message = message.copy(options={"eta": current_millis() + delay})
+            self.emit_before("enqueue", message, delay)
+            self._write(message, run if run is not None and run.id == message.message_id else None)
+        except Exception as error:
+            if run is not None and run.has_returned:  # Dramatiq only logs what its middleware raises there
+                run.failed_send = error
+            raise
+        self.emit_after("enqueue", message, delay)
+        return message
+
+    def _write(self, message: dramatiq.Message[Any], retrying: TaskRun | None) -> None:
+        fields = parse(checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
+        options = message.options
+        actor = self.actors.get(message.actor_name)
+        queue = q_name(message.queue_name)
+        fields["queue_name"] = queue
+        # An option that a Dramatiq middleware declares belongs to that middleware.
+        given = {name: options.get(name) for name in SEND_OPTIONS if name not in self.actor_options}
+        eta = fields["options"].pop("eta", None)
+        if isinstance(eta, int | float):
+            given["delay"] = max(eta - current_millis(), 0) / 1000
+        elif eta is not None:
+            log.warning(
+                "Invalid eta value for message %r: it is not a number, so the message is due now", message.message_id
+            )
+        if (priority := options.get("broker_priority")) is not None:  # RabbitMQ's, where higher runs first
+            given["priority"] = clamped(priority)
+        if actor is not None and queue != actor.queue_name:
+            given["queue"] = queue
+        if max_age := self._max_age(message):
+            given["deadline"] = datetime.fromtimestamp((message.message_timestamp + max_age) / 1000, UTC)
+        has_links = any(options.get(name) for name in LINK_OPTIONS)
+        is_awaited = any(isinstance(layer, Results) for layer in self.middleware)
+        entry = {"id": message.message_id, "links": has_links, "awaited": is_awaited}
+        task = StoredTask(fields.pop("args"), fields.pop("kwargs"), {"fields": fields, "max_age": max_age}, entry)
+        if retrying is None:
+            self._bridge.send(self._bridge.bind(message.actor_name, task, given, {"queue": queue}))
+        else:
+            self._bridge.resend(retrying, message.actor_name, task, given, {"queue": queue})
+
+    def _max_age(self, message: dramatiq.Message[Any]) -> Any:
+        limit = next((layer for layer in self.middleware if isinstance(layer, AgeLimit)), None)
+        actor_options = self.actors[message.actor_name].options if message.actor_name in self.actors else {}
+        return limit and (message.options.get("max_age") or actor_options.get("max_age", limit.max_age))
+
+    def emit_before(self, signal: str, *args: Any, **kwargs: Any) -> None:
+        if signal == "worker_boot" and args[0] is not self._library.stand_in:
+            raise NotConfigured(NO_WORKER)
+        super().emit_before(signal, *args, **kwargs)
+
+    def emit_after(self, signal: str, *args: Any, **kwargs: Any) -> None:
+        if signal == "process_boot":
+            self._library.has_booted = True
+        elif signal == "process_message":
+            run = current_task()
+            if run is not None:
+                run.has_returned = True
+        super().emit_after(signal, *args, **kwargs)
+
+    def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 30000) -> NoReturn:
+        raise NotConfigured(NO_WORKER)
+
+    def flush(self, queue_name: str) -> None:
+        """
+        Delete a queue's messages with `Queue.clear`. Failed messages stay.
+        """
+        for shard in self._bridge.each_shard():
+            shard.clear(q_name(queue_name))
+
+    def flush_all(self) -> None:
+        for name in list(self.queues):
+            self.flush(name)
+
+    def join(self, queue_name: str, *, timeout: int | None = None) -> None:
+        """
+        Wait until workers have emptied a queue, for at most `timeout` milliseconds.
+        """
+        until = time.monotonic() + (timeout / 1000 if timeout else 10**9)
+        for shard in self._bridge.each_shard():
+            if not shard.wait_empty(max(until - time.monotonic(), 0), q_name(queue_name)):
+                raise dramatiq.QueueJoinTimeout(queue_name)  # type: ignore[no-untyped-call]
+
+    def take_over(self, old: Broker, *, idle: float = 5.0) -> int:
+        """
+        Move the messages of all declared queues here from the old broker, delayed ones too. Stop its workers first.
+
+        Each is committed before it is acknowledged, so an interruption can repeat one and loses none.
+
+        Args:
+            idle: seconds without a message after which a queue counts as empty.
+
+        Returns:
+            How many were moved.
+        """
+        moved = 0
+        for name in sorted(self.queues):
+            old.declare_queue(name)
+            for source in (name, dq_name(name)):
+                with closing(old.consume(source, prefetch=100, timeout=100)) as consumer:
+                    until = time.monotonic() + idle
+                    while time.monotonic() < until:
+                        if (message := next(consumer)) is not None:
+                            self._write(message.copy(), None)
+                            consumer.ack(message)
+                            moved += 1
+                            until = time.monotonic() + idle
+        return moved

@@ -1,0 +1,172 @@
+"""
+Runs messages through Dramatiq, and calls the hooks of its middleware.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+from dramatiq.broker import Broker, MessageProxy
+
+import dramatiq
+
+from .._arguments.task_payloads import StoredTask
+from .._jobs.failure import Reason
+from .._jobs.outcomes import Fail
+from .._jobs.tasks import Process
+from .._tasks.runs import Shared, TaskRun
+from .._tasks.text import not_json, unparse
+from .._telemetry.logs import log
+
+__all__ = ["DramatiqLibrary", "checked_encoder"]
+
+# Releases before 2.0 have only the private name.
+WorkerThread: Any = getattr(dramatiq.worker, "WorkerThread", None) or vars(dramatiq.worker)["_WorkerThread"]
+RETRY_OPTIONS = ("retries", "traceback", "requeue_timestamp")
+
+
+def checked_encoder() -> dramatiq.Encoder:
+    encoder = dramatiq.get_encoder()
+    if isinstance(encoder, dramatiq.PickleEncoder):
+        raise not_json("PickleEncoder")
+    return encoder
+
+
+class DramatiqLibrary:
+    """
+    Does what Dramatiq's worker does around `WorkerThread.process_message`.
+    """
+
+    name = "dramatiq"
+
+    def __init__(self, broker: Broker) -> None:
+        self.has_booted = False
+        self.stand_in: dramatiq.Worker | None = None
+        """What middleware gets as the worker. It is never started."""
+        self._broker = broker
+        self._is_shutting_down = False
+        self._serving = Shared()
+        self._claiming = Shared()
+
+    def load(self) -> None:
+        return  # an actor is registered when it is declared
+
+    def default_concurrency(self) -> None:
+        return
+
+    def describe(self) -> None:
+        return
+
+    def before_fork(self, process: Process, /) -> AbstractContextManager[None]:
+        return nullcontext()  # each child boots by itself, because middleware starts threads
+
+    @contextmanager
+    def serving(self, process: Process, /) -> Iterator[None]:
+        slot = nullcontext() if process.kind == "worker" else self.slot()  # a worker's threads open their own
+        with self._serving.using(partial(self._booted, process)), slot:
+            yield
+
+    @contextmanager
+    def _booted(self, process: Process) -> Iterator[None]:
+        broker = self._broker
+        if not self.has_booted:
+            broker.emit_after("process_boot")
+        for layer in broker.middleware:
+            if process.kind == "worker" and layer.forks:
+                warning = "the processes that %s forks are not started: run them yourself, or see --metrics-port"
+                log.warning(warning, type(layer).__name__)
+        worker = dramatiq.Worker(broker, queues=set(process.queues) or None, worker_threads=process.concurrency)
+        self.stand_in = worker
+        self._is_shutting_down = False
+        broker.emit_before("worker_boot", worker)
+        broker.emit_after("worker_boot", worker)
+        try:
+            yield
+        finally:
+            self._begin_shutdown()
+            broker.emit_after("worker_shutdown", worker)
+
+    def claiming(self) -> AbstractContextManager[None]:
+        return self._claiming.using(lambda: closing(SimpleNamespace(close=self._begin_shutdown)))
+
+    def _begin_shutdown(self) -> None:
+        if not self._is_shutting_down:
+            self._is_shutting_down = True
+            self._broker.emit_before("worker_shutdown", self.stand_in)
+
+    @contextmanager
+    def slot(self) -> Iterator[None]:
+        thread = self._thread({})
+        self._broker.emit_after("worker_thread_boot", thread)
+        try:
+            yield
+        finally:
+            self._broker.emit_before("worker_thread_shutdown", thread)
+
+    def _thread(self, consumers: dict[str, Any]) -> Any:
+        work_queue = SimpleNamespace(task_done=lambda: None)
+        return WorkerThread(broker=self._broker, consumers=consumers, work_queue=work_queue, worker_timeout=0)
+
+    def run(self, actor: str, task: StoredTask) -> None:
+        run = TaskRun(task)
+        message = MessageProxy(self._message(run, actor, task))
+        run.id = message.message_id
+        errors: list[BaseException | None] = []
+
+        def settle(message: MessageProxy) -> None:
+            errors.append(message._exception)  # noqa: SLF001  # Dramatiq's own middleware and brokers read it
+            if run.failed_send is not None and not message.failed:
+                message.stuff_exception(run.failed_send)
+                message.fail()
+            self._acknowledge(message)
+
+        self._thread({message.queue_name: SimpleNamespace(post_process_message=settle)}).process_message(message)
+        # Without the middleware Retries, Dramatiq drops a message whose actor has raised.
+        error = run.failed_send or errors[0]
+        if not error:
+            error = Fail("a middleware has failed the message") if message.failed else None
+        try:
+            run.end(error, is_failure=error is not None)
+        finally:  # the traceback leads to this frame. In a cycle, the error would wait for the garbage collector
+            error = errors[0] = run.resent = run.failed_send = None
+
+    def tell(self, task: StoredTask) -> None:
+        """
+        Skip and reject a message that has ended without Dramatiq, as it does with one that is too old.
+        """
+        ending = task.entry["ending"]
+        message = MessageProxy(self._message(TaskRun(task), ending["name"], task))
+        is_too_old = ending["reason"] == Reason.DEADLINE_EXCEEDED
+        text = "Message age limit exceeded" if is_too_old else ending.get("error") or f"its job was {ending['reason']}"
+        message.fail()
+        try:
+            self._broker.get_actor(message.actor_name)
+        except dramatiq.ActorNotFound as error:  # only rejected: middleware expects that a skipped message has an actor
+            message.stuff_exception(error)
+        else:
+            message.stuff_exception(dramatiq.middleware.SkipMessage(text))
+            self._broker.emit_after("skip_message", message)
+        self._acknowledge(message)
+
+    def _acknowledge(self, message: MessageProxy) -> None:
+        signal = "nack" if message.failed else "ack"
+        self._broker.emit_before(signal, message)
+        self._broker.emit_after(signal, message)
+
+    def _message(self, run: TaskRun, actor: str, task: StoredTask) -> dramatiq.Message[Any]:
+        if task.message is None:
+            return dramatiq.Message(run.delivery.queue, actor, tuple(task.args), task.kwargs, {}, run.made_up_id())
+        fields = task.message["fields"] | {"args": task.args, "kwargs": task.kwargs}
+        message: dramatiq.Message[Any] = dramatiq.Message(**checked_encoder().decode(unparse(fields).encode()))
+        deadline = run.delivery.deadline
+        if task.message["max_age"] and deadline is not None:  # a retry from the failed table moves the deadline
+            message = replace(message, message_timestamp=round(deadline.timestamp() * 1000 - task.message["max_age"]))
+        if run.has_started_over:
+            for name in RETRY_OPTIONS:
+                message.options.pop(name, None)
+        return message
