@@ -10,7 +10,7 @@ import time
 from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from dramatiq.broker import Broker
 from dramatiq.common import current_millis, dq_name, q_name
@@ -28,18 +28,18 @@ from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._library import DramatiqLibrary, checked_encoder
 
+if TYPE_CHECKING:
+    from ._takeover import Takeover
+
 __all__ = ["SqlQueueBroker"]
 
-NO_WORKER = (
-    "Dramatiq's own worker cannot take messages from sqlqueue: "
-    "run «sqlqueue work --app MODULE:QUEUE», or queue.drain() in a test"
-)
+NO_CONSUMER = "only a worker can take messages from sqlqueue: run «dramatiq MODULE», or queue.drain() in a test"
 LINK_OPTIONS = ("pipe_target", "on_success", "on_failure", "group_completion_uuid")
 
 
 class SqlQueueBroker(Broker):
     """
-    Stores Dramatiq's messages as jobs of a queue, whose workers run them.
+    Stores Dramatiq's messages as jobs of a queue, which the command `dramatiq` or any of its workers runs.
 
     A send commits by itself, unless it is made inside `queue.joining(session)`.
 
@@ -56,7 +56,14 @@ class SqlQueueBroker(Broker):
     ) -> None:
         self._library = DramatiqLibrary(self)
         self._bridge = Bridge(queue, self._library, self._library.tell, default_shard)
+        self._takeovers: dict[dramatiq.Worker, Takeover] = {}
         super().__init__(middleware=middleware)
+
+    def add_middleware(
+        self, middleware: Middleware, *, before: type[Middleware] | None = None, after: type[Middleware] | None = None
+    ) -> None:
+        if type(middleware).__module__ != "dramatiq.worker":  # the worker's own only starts consumer threads
+            super().add_middleware(middleware, before=before, after=after)
 
     def declare_queue(self, queue_name: str) -> None:
         if queue_name not in self.queues:
@@ -122,9 +129,11 @@ class SqlQueueBroker(Broker):
         return limit and (message.options.get("max_age") or actor_options.get("max_age", limit.max_age))
 
     def emit_before(self, signal: str, *args: Any, **kwargs: Any) -> None:
-        if signal == "worker_boot" and args[0] is not self._library.stand_in:
-            raise NotConfigured(NO_WORKER)
+        if signal == "worker_shutdown" and args[0] in self._takeovers:
+            self._takeovers[args[0]].stop_claiming()  # first, or an actor could start after the notification
         super().emit_before(signal, *args, **kwargs)
+        if signal == "worker_boot" and args[0] is not self._library.stand_in:
+            self._take_over_worker(args[0])
 
     def emit_after(self, signal: str, *args: Any, **kwargs: Any) -> None:
         if signal == "process_boot":
@@ -133,10 +142,28 @@ class SqlQueueBroker(Broker):
             run = current_task()
             if run is not None:
                 run.has_returned = True
+        elif signal == "worker_boot" and args[0] in self._takeovers:
+            self._takeovers[args[0]].replace_threads()
         super().emit_after(signal, *args, **kwargs)
+        if signal == "worker_boot" and args[0] in self._takeovers:
+            self._takeovers[args[0]].start()
+        elif signal == "worker_shutdown" and args[0] in self._takeovers:
+            self._takeovers.pop(args[0]).close()
+
+    def _take_over_worker(self, worker: dramatiq.Worker) -> None:
+        from ._takeover import Takeover  # a process that only sends needs no worker
+
+        try:
+            takeover = Takeover(worker, self._bridge.queue, self._library)
+        except BaseException:
+            # Middleware has started threads by now, and that of AsyncIO would keep the process alive.
+            worker.stop()
+            raise
+        takeover.withhold_threads()
+        self._takeovers[worker] = takeover
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 30000) -> NoReturn:
-        raise NotConfigured(NO_WORKER)
+        raise NotConfigured(NO_CONSUMER)
 
     def flush(self, queue_name: str) -> None:
         """

@@ -21,7 +21,7 @@ from .._jobs.outcomes import Fail
 from .._jobs.tasks import Process
 from .._tasks.runs import Shared, TaskRun
 from .._tasks.text import not_json, unparse
-from .._telemetry.logs import log
+from ._differences import report_differences
 
 __all__ = ["DramatiqLibrary", "checked_encoder"]
 
@@ -66,6 +66,14 @@ class DramatiqLibrary:
         return nullcontext()  # each child boots by itself, because middleware starts threads
 
     @contextmanager
+    def hosted(self) -> Iterator[None]:
+        """
+        Leave the hooks for boot and shutdown to Dramatiq's own `Worker`.
+        """
+        with self._serving.using(nullcontext), self._claiming.using(nullcontext):
+            yield
+
+    @contextmanager
     def serving(self, process: Process, /) -> Iterator[None]:
         slot = nullcontext() if process.kind == "worker" else self.slot()  # a worker's threads open their own
         with self._serving.using(partial(self._booted, process)), slot:
@@ -76,10 +84,8 @@ class DramatiqLibrary:
         broker = self._broker
         if not self.has_booted:
             broker.emit_after("process_boot")
-        for layer in broker.middleware:
-            if process.kind == "worker" and layer.forks:
-                warning = "the processes that %s forks are not started: run them yourself, or see --metrics-port"
-                log.warning(warning, type(layer).__name__)
+        if process.kind == "worker":
+            report_differences(broker, process)
         worker = dramatiq.Worker(broker, queues=set(process.queues) or None, worker_threads=process.concurrency)
         self.stand_in = worker
         self._is_shutting_down = False

@@ -221,9 +221,9 @@ def test_join_waits_for_the_workers(broker, queue):
         broker.join("default")
 
 
-def test_pickle_and_dramatiqs_own_worker_are_refused(broker, queue, monkeypatch):
-    with pytest.raises(NotConfigured, match="sqlqueue work"):
-        dramatiq.Worker(broker).start()
+def test_pickle_and_consumers_are_refused(broker, queue, monkeypatch):
+    with pytest.raises(NotConfigured, match="dramatiq MODULE"):
+        broker.consume("default")
     monkeypatch.setattr(dramatiq.message, "global_encoder", dramatiq.PickleEncoder())
     with pytest.raises(ArgumentError, match="use JSON instead of PickleEncoder"):
         dramatiq.actor(add).send(1, 2)

@@ -1,0 +1,55 @@
+"""
+A worker process of the command `dramatiq`: how to recognize it, and how to end it.
+"""
+
+from __future__ import annotations
+
+import inspect
+import signal
+import traceback
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from types import FrameType
+
+import dramatiq
+
+__all__ = ["Command", "find_command"]
+
+
+@dataclass(eq=False)
+class Command:
+    """
+    Ends this process with the signal that Dramatiq waits for, so that it shuts down as usual.
+    """
+
+    processes: int
+    is_first_process: bool
+    _signals: int = 0
+    _has_signalled: bool = False
+
+    def wrap_signal_handlers(self) -> None:
+        for number in (signal.SIGTERM, getattr(signal, "SIGHUP", None)):
+            if number is not None and callable(handler := signal.getsignal(number)):
+                signal.signal(number, partial(self._handle, handler))
+
+    def end_process(self) -> None:
+        if not (self._has_signalled or self._signals):
+            self._has_signalled = True
+            signal.raise_signal(signal.SIGTERM)
+
+    def _handle(self, handler: Callable[..., object], number: int, frame: FrameType | None) -> None:
+        self._signals += 1
+        # A second signal kills running actors. Ours must not count, as the main process sends one when a sibling ends.
+        if not (self._has_signalled and self._signals == 2):
+            handler(number, frame)
+
+
+def find_command(worker: dramatiq.Worker) -> Command | None:
+    """
+    The command that is starting this worker, or None in any other program. No hook tells them apart.
+    """
+    for frame, _ in traceback.walk_stack(inspect.currentframe()):
+        if frame.f_globals.get("__name__") == "dramatiq.cli" and frame.f_locals.get("worker") is worker:
+            return Command(frame.f_locals["args"].processes, is_first_process=frame.f_locals["worker_id"] == 0)
+    return None

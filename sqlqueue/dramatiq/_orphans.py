@@ -1,0 +1,79 @@
+"""
+Ends the processes of the command `dramatiq` when its main process is killed.
+
+Dramatiq leaves them running. Nobody reads their logs then, so they would block on a full pipe while they hold jobs.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import signal
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from .._worker.policy.shutdown import GRACE
+
+__all__ = ["end_with_main_process"]
+
+POLL_SECONDS = 0.2
+START_TIME_FIELD = 19  # of /proc/PID/stat, counted after the name
+
+
+def end_with_main_process(hand_back: Callable[[], object], *, ends_forks: bool) -> None:
+    """
+    Watch the main process in a thread.
+
+    Args:
+        ends_forks: also end the fork processes, which run none of our code. This works on Linux only.
+    """
+    threading.Thread(target=_watch, args=(hand_back, ends_forks), name="sqlqueue-parent", daemon=True).start()
+
+
+def _watch(hand_back: Callable[[], object], ends_forks: bool) -> None:
+    parent = os.getppid()
+    siblings: dict[int, int] = {}
+    while _has_main_process():
+        if ends_forks:
+            siblings |= _younger_siblings(parent)
+        time.sleep(POLL_SECONDS)
+    for pid, started in siblings.items():
+        with suppress(OSError):
+            if _start_time(pid) == started:  # otherwise the id was reused
+                os.kill(pid, signal.SIGTERM)
+    # In a further thread, because it logs and so may block.
+    handing_back = threading.Thread(target=hand_back, name="sqlqueue-exit", daemon=True)
+    handing_back.start()
+    handing_back.join(GRACE)
+    os._exit(1)
+
+
+def _has_main_process() -> bool:
+    main = multiprocessing.parent_process()
+    assert main is not None
+    if multiprocessing.get_start_method() == "fork":  # siblings inherit the pipe that `is_alive` checks
+        return os.getppid() == main.pid
+    return main.is_alive()
+
+
+def _younger_siblings(parent: int) -> dict[int, int]:
+    """
+    Their start times by id. Older ones are not Dramatiq's: a script has started them before its `exec dramatiq`.
+    """
+    found = {}
+    with suppress(OSError):
+        own_start = _start_time(os.getpid())
+        children = Path(f"/proc/{parent}/task/{parent}/children").read_bytes()
+        for pid in map(int, children.split()):
+            started = _start_time(pid)
+            if pid != os.getpid() and started >= own_start:
+                found[pid] = started
+    return found
+
+
+def _start_time(pid: int) -> int:
+    _, _, fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")
+    return int(fields.split()[START_TIME_FIELD])

@@ -1,0 +1,80 @@
+"""
+Puts our worker into Dramatiq's `Worker`, which still calls the hooks for its boot and shutdown.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from queue import Empty
+from typing import Any, NoReturn, cast
+
+import dramatiq
+
+from .._queue import Queue
+from .._telemetry.tracing import flush_before_exit
+from ._command import find_command
+from ._library import DramatiqLibrary
+from ._orphans import end_with_main_process
+from ._runner import Runner
+
+__all__ = ["Takeover"]
+
+
+class Takeover:
+    """
+    The broker calls its methods in their order, from the hooks of `Worker.start` and `Worker.stop`.
+    """
+
+    def __init__(self, worker: dramatiq.Worker, queue: Queue, library: DramatiqLibrary) -> None:
+        self._worker = worker
+        self._library = library
+        self._command = find_command(worker)
+        self._runner = Runner(worker, queue, self._command)
+        self._threads = worker.worker_threads
+        self._stack = ExitStack()
+
+    def withhold_threads(self) -> None:
+        self._worker.worker_threads = 0  # they would only idle, but call the hooks for threads
+
+    def replace_threads(self) -> None:
+        worker = self._worker
+        worker.worker_threads = self._threads
+        worker.workers.append(cast(Any, self._runner))
+        worker.work_queue = cast(Any, _WorkQueue(self._runner))
+
+    def start(self) -> None:
+        self._stack.enter_context(self._library.hosted())
+        if self._command is not None:
+            self._command.wrap_signal_handlers()
+            end_with_main_process(self._runner.abort, ends_forks=self._command.is_first_process)
+        self._runner.start()
+
+    def stop_claiming(self) -> None:
+        self._runner.stop()
+
+    def close(self) -> None:
+        self._stack.close()
+        if self._command is not None:
+            flush_before_exit()  # multiprocessing may run no exit handlers
+            if self._runner.exit_code:
+                raise SystemExit(self._runner.exit_code)
+
+
+class _WorkQueue:
+    """
+    What `Worker.join` waits for. It stays empty. It is no subclass of `PriorityQueue`, which gevent replaces.
+    """
+
+    unfinished_tasks = 0
+
+    def __init__(self, runner: Runner) -> None:
+        self._runner = runner
+
+    def qsize(self) -> int:
+        return 0
+
+    def get_nowait(self) -> NoReturn:
+        raise Empty
+
+    def join(self) -> None:
+        self._runner.wait_until_idle()
