@@ -195,11 +195,13 @@ def test_an_error_of_the_worker_ends_the_command(shop):
     assert shop.noted("after_worker_shutdown")
 
 
+@nightly
 def test_stop_when_empty_is_refused_with_several_processes(shop):
     assert shop.start("dramatiq shop -p 2", "--stop-when-empty").wait(PATIENCE) == 1
     assert "needs --processes 1" in shop.read()
 
 
+@nightly
 def test_a_second_signal_returns_the_running_message(shop, queue, observer):
     shop.send("hold")
     main = shop.start("dramatiq shop -p 1")
@@ -239,6 +241,7 @@ def test_a_kill_spares_what_a_start_script_has_started(shop):
     eventually(lambda: living_in_group(main.pid) == shop.read("pid").split())
 
 
+@nightly
 def test_sqlqueue_work_runs_actors_in_forked_children_and_names_its_differences(shop):
     shop.send("awaiting")
     shop.send("hold", time_limit=200)
