@@ -111,6 +111,10 @@ def __getattr__(name: str) -> Celery:
     return create("prefork").celery
 
 
+def set_up_broker() -> None:
+    dramatiq.set_broker(create("threads").actor.broker)
+
+
 def threads() -> Queue:
     return create("threads").queue
 

@@ -29,7 +29,7 @@ from tests.support.workers import PATIENCE, failures, jobs
 
 POOLS = ("prefork", "threads")
 OPTIONS = "--concurrency 3 --lease 3"
-FLAGS = "-c 3 -Q celery,other,default -l info"
+FLAGS = "-c 3 -Q celery,other -l info"
 AIMS = ({"what": "start", "name": "early", "seconds": SLOW}, {"what": "start"}, {"what": "retry"}, {"what": "return"}, {"what": "fail"})
 """Lines of the journal after which a kill comes. Every run has the first: in the middle of a task without `acks_late`."""
 
@@ -43,6 +43,8 @@ def rage(host: Host, seed: int, seconds: float, command: str) -> Counter[str]:
     dice, blows, journal = random.Random(seed), Counter[str](), host.folder / JOURNAL
 
     def start(pool: str) -> Any:
+        if pool == "dramatiq":
+            return host.python("-m", "dramatiq", "tests.chaos.tasks:set_up_broker", "-p", "1", "-t", "3")
         if command == "library":
             return host.python("-m", *f"celery -A tests.chaos.tasks:application worker -P {pool} {FLAGS}".split())
         return host.work(f"--app tests.chaos.tasks:{pool}() {OPTIONS}")
@@ -63,14 +65,15 @@ def rage(host: Host, seed: int, seconds: float, command: str) -> Counter[str]:
         pytest.fail(f"[exit] the worker with {pool} runs no tasks, or the producer has ended")
 
     journal.touch()
-    workers = {pool: start(pool) for pool in POOLS}
+    workers = {pool: start(pool) for pool in (*POOLS, *["dramatiq"] * (command == "library"))}
     producer = host.python("-c", f"from tests.chaos.tasks import produce; produce({seed})")
     until = time.monotonic() + seconds
-    more = [("prefork", "template")] * (command == "library")
+    more = [("prefork", "template"), ("dramatiq", "worker")] * (command == "library")
     while not blows or time.monotonic() < until:
         for pool, kind in (("prefork", "child"), ("threads", "worker"), ("prefork", "child"), ("prefork", "worker"), *more):
             time.sleep(dice.uniform(0.3, 1.2))
-            active = next_active(pool, kind, dice.choice(AIMS) if blows[f"killed {kind}"] else AIMS[0])
+            aims = AIMS[1:] if pool == "dramatiq" else AIMS
+            active = next_active(pool, kind, dice.choice(aims) if blows[f"killed {kind}"] else AIMS[0])
             time.sleep(dice.choice((0, 0.003, 0.02)) * dice.random())
             if kind == "child":
                 with suppress(ProcessLookupError):
@@ -88,7 +91,7 @@ def rage(host: Host, seed: int, seconds: float, command: str) -> Counter[str]:
     (host.folder / CALM).touch()
     assert producer.wait() == 0
     host.queue.wait_empty(PATIENCE)
-    assert [worker.stop() for worker in workers.values() if worker.await_workers()] == [0, 0]
+    assert [worker.stop() for worker in workers.values() if worker.await_workers()] == [0] * len(workers)
     return blows
 
 

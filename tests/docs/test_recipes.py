@@ -253,7 +253,8 @@ def test_a_dramatiq_actor_runs_without_a_broker(follow: Callable[[str], Recipe])
     dramatiq.add_the_shop()
     [[send, work]] = dramatiq.lines()
     dramatiq.type(send)
-    assert "3 words" in dramatiq.type(f"{work} --stop-when-empty")
+    dramatiq.environment["SQLQUEUE_WORKER_OPTIONS"] = "--max-jobs 1"
+    assert "3 words" in dramatiq.type(work)
 
 
 BEFORE_THE_README = """
