@@ -78,8 +78,7 @@ class HostedWorker:
         self._stopped: set[bool] = set()
 
     def start(self, hosting: Hosting) -> None:
-        owns_process = threading.current_thread() is threading.main_thread()
-        set_hosting(self.worker, hosting._replace(owns_process=owns_process, is_patient=self._is_patient))
+        set_hosting(self.worker, hosting._replace(is_patient=self._is_patient))
         threading.Thread(target=self._run, name="sqlqueue-worker", daemon=True).start()
 
     def stop(self, reason: str, *, abort: bool = False) -> None:

@@ -18,7 +18,6 @@ from .._queue import Queue, parts_of
 from .._telemetry.logs import log
 from .._telemetry.tracing import flush_before_exit
 from .._worker.settings import Hosting
-from .._worker.signals import tuned_interpreter
 from ..cli.forks import METRICS_VARIABLE
 from ..cli.hosted import HostedWorker, native_queues
 from ..cli.work import metrics_served
@@ -149,7 +148,7 @@ class Runner:
     def _run(self) -> None:
         try:
             with ExitStack() as stack:
-                self._set_up_process(stack)
+                self._serve_metrics(stack)
                 while not self._is_stopped:
                     self._run_next_worker()
         except BaseException as error:
@@ -161,11 +160,10 @@ class Runner:
                 self._command.end_process()
             self._ended.set()
 
-    def _set_up_process(self, stack: ExitStack) -> None:
+    def _serve_metrics(self, stack: ExitStack) -> None:
         command = self._command
         port = self._configured.metrics_port
         if command is not None:
-            stack.enter_context(tuned_interpreter())
             if not command.is_first_process:
                 return  # the queue's metrics come from the database, so one process serves them for all
             has_own_metrics = "prometheus_client" in sys.modules and METRICS_VARIABLE not in os.environ
@@ -204,7 +202,7 @@ class Runner:
                 return None
             hosted = self._make_worker(queues)
             hosted.metrics_port = None  # the server outlives this worker
-            hosted.start(Hosting())
+            hosted.start(Hosting(owns_process=self._command is not None))
             self._hosted = hosted
             self._is_replaced = False
         return hosted

@@ -3,6 +3,7 @@ The application of test_dramatiq_command.py. It notes what happens in the file `
 """
 
 import asyncio
+import ctypes
 import os
 import threading
 import time
@@ -72,3 +73,8 @@ def hold():
 @dramatiq.actor(queue_name="mail")
 def declare():
     dramatiq.actor(note, actor_name="late", queue_name="late").send("late")
+
+
+@dramatiq.actor(queue_name="mail")
+def freeze():
+    ctypes.PyDLL(None).sleep(600)

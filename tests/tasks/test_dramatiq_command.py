@@ -188,6 +188,12 @@ def test_max_jobs_ends_the_command(shop, queue, command):
     assert ([job.name for job in queue.find()], shop.noted("Shutdown")) == (["mail"], [])
 
 
+def test_exit_on_stuck_ends_the_command_if_an_actor_holds_the_gil(shop):
+    shop.send("freeze")
+    assert shop.start("dramatiq shop -p 1", "--exit-on-stuck --lease 3").wait(PATIENCE) == 1
+    assert "in freeze" in shop.read()
+
+
 def test_an_error_of_the_worker_ends_the_command(shop):
     shop.url = f"sqlite:///{shop.folder}/no-tables.db"
     assert shop.start("dramatiq shop -p 1", "--wait-for-database 0").wait(PATIENCE) == 1

@@ -174,7 +174,7 @@ class Consumer:
 
     def _hosting(self) -> Hosting:
         controller = self.controller
-        hosting = Hosting(child_setup=self._setup)
+        hosting = Hosting(child_setup=self._setup, owns_process=self._thread is threading.main_thread())
         if self._setup.pool == "solo":
             return hosting._replace(in_main_thread=self._in_own_thread)
         if self._setup.pool != "prefork":
