@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import importlib
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import lru_cache, partial
 from typing import Any, Protocol
@@ -33,7 +33,7 @@ from .options import (
 )
 from .signature import UnresolvedAnnotations
 from .stored_keys import Spellings, stored_key
-from .tasks import Library, Task
+from .tasks import ADAPTER_JOBS, Library, Task
 
 __all__ = ["Registry", "check_event"]
 
@@ -146,6 +146,15 @@ class Registry:
                         raise RegistrationError(f"two jobs are named {job.name}: {first} and {second}")
                 jobs[job.name] = job
             self._change(jobs, self._routes)
+
+    def keep_tasks(self, library: str, names: Collection[str]) -> None:
+        """
+        Forget the other tasks of a library, except those of its adapter.
+        """
+        with self._lock:
+            tasks = {name for name, job in self._jobs.items() if isinstance(job, Task) and job.library == library}
+            others = {name for name in tasks.difference(names) if not name.startswith(ADAPTER_JOBS)}
+            self._change({name: job for name, job in self._jobs.items() if name not in others}, self._routes)
 
     def route(self, name: str, row: PushOptions, code: HandlerOptions) -> None:
         """

@@ -151,6 +151,7 @@ class Task(Job[..., Any]):
 
     _signature_type = TaskSignature
     signature: TaskSignature
+    library: str = ""
     is_wrapped: bool = False
     """Application code runs between the message and the function."""
     is_repeated_after_crash: bool = True

@@ -120,7 +120,9 @@ class Bridge:
         Make the job for a task. Only its library decides on retries, unless the options say otherwise.
         """
         row, code = read_options({"retry_on": (), "fail_on_timeout": True, **options})
-        return Task(self._pusher, function, job_name(name), row, code, run=run)
+        task = Task(self._pusher, function, job_name(name), row, code, run=run)
+        task.library = self._library
+        return task
 
     def register(self, tasks: Iterable[Task]) -> None:
         self._registry.add(*tasks)
@@ -192,10 +194,13 @@ class Bridge:
         rewrite = Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline, job.options.timeout)
         run.resent = Resent(given.get("delay") or 0.0, rewrite)
 
-    def send(self, job: BoundJob) -> None:
-        self._pusher.enqueuer.send(job, partial(self._commit, job))
+    def send(self, job: BoundJob, patience: float = 0.0) -> None:
+        """
+        Join the open transaction, or commit the job and try again for `patience` seconds during an outage.
+        """
+        self._pusher.enqueuer.send(job, partial(self._commit, job, patience))
 
-    def _commit(self, job: BoundJob) -> None:
+    def _commit(self, job: BoundJob, patience: float) -> None:
         run = current_run()
         if self.queue.shards and job.options.shard is None and (run is None or run.host.shard not in self.queue.shards):
             if self.default_shard is None:
@@ -204,7 +209,7 @@ class Bridge:
                 )
             job = replace(job, options=replace(job.options, shard=self.default_shard))
         try:
-            _patiently(job.enqueue_now)
+            _patiently(job.enqueue_now, patience)
         except LockTimeout as error:
             hint = "To let it join your transaction, use queue.joining(session)."
             error.add_note(f"That call was the send of {job.name}. {hint}")
@@ -214,12 +219,14 @@ class Bridge:
         return [self.queue.shard(name) for name in self.queue.shards] or [self.queue]
 
 
-def _patiently(call: Callable[[], T]) -> T:
+def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
     """
-    Inside a run, try again for the length of a lease. A short outage must not break the chain of a task that is done.
+    Try again for so many seconds, and inside a run for at least the length of a lease.
+
+    A short outage must not break the chain of a task that is done.
     """
     run = current_run()
-    until = 0.0 if run is None else time.monotonic() + run.delivery.lease_seconds
+    until = time.monotonic() + max(seconds, 0.0 if run is None else run.delivery.lease_seconds)
     task = current_task()
     if task is not None and not task.has_returned:
         until = min(until, task.soft_deadline)

@@ -117,6 +117,9 @@ class ChildProcess:
         """
         return self._process.wait(max(timeout, 0.0))
 
+    def send_signal(self, number: int) -> None:
+        self._process.send_signal(number)
+
     def terminate(self) -> None:
         self._process.send_signal(signal.SIGTERM)
 

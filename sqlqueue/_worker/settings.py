@@ -32,7 +32,8 @@ class Hosting(NamedTuple):
     max_child_jobs: int | None = None
     child_setup: object = None
     """The `setup` of each child's `Process`. It is pickled."""
-    before_child: Callable[[], object] | None = None
+    unwind_signal: int | None = None
+    """Tells a child to end its task, which can then clean up before the kill."""
     in_main_thread: Callable[[Callable[[], Outcome]], Outcome] | None = None
     """Makes the calls of handlers that would run in a slot's thread."""
     owns_process: bool = False

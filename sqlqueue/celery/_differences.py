@@ -42,7 +42,6 @@ NEVER_SENT = {
 }
 SETTINGS_OF_THE_COMMAND = (
     "worker_autoscale",
-    "worker_direct",
     "worker_log_color",
     "worker_log_datefmt",
     "worker_log_format",

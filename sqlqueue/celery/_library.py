@@ -55,6 +55,7 @@ class CeleryLibrary:
         self.runs_tasks = False
         """Otherwise another application of the queue does, and this one only sends."""
         self._worker = WorkerInfo(app, default_nodename(None))
+        self._registry = parts_of(bridge.queue).registry
         self._interruptions = Interruptions()
         self._runner = Runner(self._worker, bridge, self._interruptions)
         self._beat = Beat(app, bridge) if schedules else None
@@ -92,6 +93,7 @@ class CeleryLibrary:
         if setup is not None:
             self._worker.hostname = setup.hostname
             self.app.conf.update(task_time_limit=setup.time_limit, task_soft_time_limit=setup.soft_time_limit)
+            self._registry.keep_tasks("celery", [*map(job_name, self.app.tasks)])  # others are of other applications
         self._registered = {}
         self._register()
 
@@ -118,6 +120,8 @@ class CeleryLibrary:
         if not (self.app.finalized or self.app.autofinalize):
             return None
         task = self.app.tasks.get(name)
+        if not (self.runs_tasks or self._registry.knows(job_name(name))):  # `set_command` has forgotten it
+            self._registered.pop(name, None)
         if task is not self._registered.get(name):
             self._register()
         return task
@@ -125,8 +129,7 @@ class CeleryLibrary:
     def _register(self) -> None:
         new = {name: task for name, task in list(self.app.tasks.items()) if self._registered.get(name) is not task}
         if new:
-            knows = parts_of(self.bridge.queue).registry.knows
-            names = [name for name in new if self.runs_tasks or not knows(job_name(name))]
+            names = [name for name in new if self.runs_tasks or not self._registry.knows(job_name(name))]
             self.bridge.register([self._job(name, new[name]) for name in names])
             self._registered |= new
 

@@ -7,8 +7,11 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
+from types import FrameType
 from typing import NamedTuple
 
 import billiard
@@ -18,8 +21,10 @@ from celery import Celery, signals
 from ._logs import logging_set_up
 from ._requests import WorkerInfo
 
-__all__ = ["FLAGS", "CommandSetup", "as_child", "as_child_of_command", "as_ready_worker", "as_worker"]
+__all__ = ["FLAGS", "UNWIND_SIGNAL", "CommandSetup", "as_child", "as_child_of_command", "as_ready_worker", "as_worker"]
 
+UNWIND_SIGNAL = getattr(signal, "SIGXCPU", None)
+"""Stands for the SIGTERM of Celery's pool. A real one may be meant for the whole service, and lets the task finish."""
 FLAGS = "sqlqueue_flags"
 """An attribute of Celery's worker object, which itself does not keep `-Q` and `-X`."""
 
@@ -114,6 +119,16 @@ def _initialize_child(app: Celery, hostname: str) -> None:
     for number, handler in handlers.items():
         if signal.getsignal(number) is signal.SIG_DFL:
             signal.signal(number, handler)
+    assert UNWIND_SIGNAL is not None
+    signal.signal(UNWIND_SIGNAL, partial(_unwind, handlers[signal.SIGTERM]))
+
+
+def _unwind(own_handler: object, number: int, frame: FrameType | None) -> None:
+    handler = signal.getsignal(signal.SIGTERM)
+    if callable(handler) and handler is not own_handler:
+        handler(signal.SIGTERM, frame)
+    else:
+        sys.exit(128 + signal.SIGTERM)
 
 
 def _install_fixups(worker: WorkerInfo) -> None:

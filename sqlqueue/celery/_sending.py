@@ -4,6 +4,7 @@ The Kombu producer that writes Celery's messages as jobs.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
@@ -12,6 +13,7 @@ from functools import partial
 from typing import Any
 
 import kombu
+from celery.app.defaults import DEFAULTS
 from celery.backends.base import DisabledBackend
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu import serialization
@@ -35,6 +37,7 @@ from ._transport import connection
 
 __all__ = ["Producer"]
 
+MAX_COUNTED_RETRIES = 1000
 FOR_THE_BROKER = (
     "compression",
     "confirm_timeout",
@@ -45,7 +48,7 @@ FOR_THE_BROKER = (
     "retry_policy",
     "timeout",
 )
-"""Arguments of `publish` that say how a message travels. An INSERT needs none of them."""
+"""Arguments of `publish` that say how a message travels. They are not stored."""
 
 
 class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
@@ -76,13 +79,14 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 "sqlqueue carries only tasks, in version 2 of Celery's protocol: "
                 "publish other messages with queue.relay"
             )
+        patience = _patience(properties.get("retry_policy")) if properties.get("retry") else 0.0
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
         if serializer == "pickle":
             raise not_json(serializer)
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
         form = {"content_type": content_type, "encoding": encoding}
         for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
-            self._write(parse(text, str(serializer)), form, headers, properties, queue)
+            self._write(parse(text, str(serializer)), form, headers, properties, queue, patience=patience)
 
     def take_over(self, message: kombu.Message, queue: str) -> None:
         if "task" not in message.headers:
@@ -105,7 +109,14 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 yield queue.name
 
     def _write(
-        self, body: Any, form: dict[str, str], headers: Mapping[str, Any], properties: Mapping[str, Any], queue: str
+        self,
+        body: Any,
+        form: dict[str, str],
+        headers: Mapping[str, Any],
+        properties: Mapping[str, Any],
+        queue: str,
+        *,
+        patience: float = 0.0,
     ) -> None:
         args, kwargs, embed = body
         name = headers["task"]
@@ -142,7 +153,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         given["deadline"] = expires and max((expires - now).total_seconds(), 0.0)
         if queue != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
             given["queue"] = queue
-        bridge.send(bridge.bind(name, stored, given, usual))
+        bridge.send(bridge.bind(name, stored, given, usual), patience)
 
     def _instant(self, value: object) -> datetime | None:
         return maybe_make_aware(maybe_iso8601(value), self._app.timezone, naive_as_utc=False) if value else None
@@ -178,6 +189,19 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}"
             )
         return [queue.name for queue in found]
+
+
+def _patience(policy: Mapping[str, Any] | None) -> float:
+    """
+    The sum of the pauses of a retry policy. Celery's default only replaces a stale connection, as our pools do anyway.
+    """
+    if not policy or policy == DEFAULTS["task_publish_retry_policy"]:
+        return 0.0
+    if policy.get("max_retries") is None:
+        return math.inf
+    first, step, longest = (policy.get(f"interval_{name}", 1) for name in ("start", "step", "max"))
+    retries = min(policy["max_retries"], MAX_COUNTED_RETRIES)
+    return float(sum(min(first + number * step, longest) for number in range(retries)))
 
 
 def _binds(binding: Any, exchange: str, key: str) -> bool:

@@ -6,6 +6,7 @@ The command's flags choose queues and concurrency. Our other options come from t
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import shlex
@@ -16,6 +17,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from .._consumer.deliveries import check_queues
 from .._jobs.tasks import ADAPTER_JOBS
 from .._queue import Queue, parts_of
 from .._worker.settings import Hosting
@@ -23,7 +25,7 @@ from .._worker.worker import Worker, request_stop, set_hosting
 from ..errors import OptionError
 from .work import metrics_served, work
 
-__all__ = ["HostedWorker", "native_queues"]
+__all__ = ["HostedWorker", "enable_loggers", "native_queues"]
 
 VARIABLE = "SQLQUEUE_WORKER_OPTIONS"
 OPTIONS = (
@@ -67,6 +69,11 @@ class HostedWorker:
             raise OptionError(f'this command serves one shard of {names}: set {VARIABLE}="--shard NAME"')
         if not queues:
             raise OptionError("this worker has no queue to take jobs from")
+        for name in queues:
+            try:
+                check_queues([name])
+            except OptionError as error:
+                raise OptionError(f"the worker cannot take the queue {name!r}: {error}") from None
         chosen = dict.fromkeys(queues, 1) if len(queues) > 1 else list(queues)
         self.worker = Worker(queue.shard(shard), chosen, **options)
         if node is not None:
@@ -100,6 +107,15 @@ class HostedWorker:
             self.error = error
         finally:
             self.ended.set()
+
+
+def enable_loggers() -> None:
+    """
+    Undo the default of `dictConfig`, which disables the loggers that a configuration from before sqlqueue cannot name.
+    """
+    for name, logger in list(logging.root.manager.loggerDict.items()):
+        if name.partition(".")[0] == "sqlqueue" and isinstance(logger, logging.Logger):
+            logger.disabled = False
 
 
 def native_queues(queue: Queue) -> list[str]:

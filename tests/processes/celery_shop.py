@@ -6,7 +6,7 @@ It writes to files in the current directory. SHOP_SETTINGS has further settings,
 
 import ctypes
 import json
-import logging
+import logging.config
 import os
 import signal
 import subprocess
@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from celery import Celery, bootsteps, signals
-from celery.exceptions import SoftTimeLimitExceeded
+from celery.exceptions import SoftTimeLimitExceeded, WorkerShutdown
 from celery.utils.log import get_task_logger
 
 USES = os.environ.get("SHOP_USES", "").split()
@@ -69,6 +69,18 @@ def start_sentry(**arguments):
         sentry_sdk.init(transport=Collecting(), integrations=[CeleryIntegration()], auto_enabling_integrations=False)
 
 
+@signals.heartbeat_sent.connect
+def stop_when_told(**arguments):
+    if Path("stop").exists():
+        Path("stop").unlink()
+        raise WorkerShutdown(0)
+
+
+if "dictConfig" in USES:
+    LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
+    signals.setup_logging.connect(lambda **arguments: logging.config.dictConfig(LOGGING), weak=False)
+
+
 class Probe(bootsteps.StartStopStep):
     requires = ("celery.worker.components:Timer", "celery.worker.components:Pool")
 
@@ -100,9 +112,12 @@ def mark(label, seconds=0.0):
 
 
 def wait():
-    note("waiting", os.getpid())
-    while not Path("go").exists():
-        time.sleep(0.01)
+    try:
+        note("waiting", os.getpid())
+        while not Path("go").exists():
+            time.sleep(0.01)
+    finally:
+        note("finally", os.getpid())
     return "finished"
 
 
@@ -133,6 +148,17 @@ def crash(self):
     if not self.request.retries:
         os.kill(os.getpid(), signal.SIGKILL)
     return self.request.retries
+
+
+@app.task(name="stop_worker")
+def stop_worker():
+    os.kill(os.getppid(), signal.SIGTERM)
+
+
+@app.task(name="handle_sigterm")
+def handle_sigterm():
+    signal.signal(signal.SIGTERM, lambda *arguments: note("handled", "SIGTERM"))
+    wait()
 
 
 @app.task(name="fail")

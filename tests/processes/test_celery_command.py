@@ -81,6 +81,7 @@ def test_signals_bootsteps_and_files_of_a_worker(shop, host):
     about = shop.call("about")
     assert (about["pid"], about["hostname"], about["in_main_thread"]) == (int(child), "mail@shop", True)
     assert about["signals"][:5] == ["celeryd_init", "worker_init", "after_setup_logger", "after_setup_task_logger", "celeryd_after_setup"]
+    assert "worker_before_create_process" in about["signals"]
     assert (host.folder / "mail.pid").read_text() == f"{worker.process.pid}\n"
     assert host.notes("heartbeat_sent", 2)[0] == host.notes("worker_ready")[0] == str(worker.process.pid)
     assert host.notes("ticks", 2)[0] == "mail@shop"
@@ -161,6 +162,7 @@ def test_a_warm_shutdown_finishes_the_running_task_and_a_cold_one_does_not(shop,
     [child] = host.notes("waiting")
     assert worker.stop(signal.SIGQUIT) == 0
     await_death(child)
+    assert host.notes("finally") == host.notes("worker_process_shutdown") == [child]
     worker = shop.start()
     host.notes("waiting", 2)
     worker.process.terminate()
@@ -210,6 +212,29 @@ def test_a_killed_child_fails_its_task_or_repeats_it(shop, host):
         await_death(child)
     shop.go()
     assert [*map(outcome, results)] == [WorkerLostError, "finished"]
+
+
+@with_control
+@pytest.mark.parametrize("way", ["timer", "task"])
+def test_the_application_can_end_its_worker(shop, host, way):
+    worker = shop.start("-c 1 --heartbeat-interval 1")
+    host.notes("worker_ready")
+    (host.folder / "stop").touch() if way == "timer" else shop.send("stop_worker")
+    assert (worker.wait(), len(host.notes("worker_shutdown"))) == (0, 1)
+
+
+def test_a_terminated_task_can_clean_up_and_is_killed_if_it_goes_on(shop, host):
+    worker = shop.start("-c 2")
+    results = [shop.send("wait"), shop.send("handle_sigterm")]
+    children = host.notes("waiting", 2)
+    for result in results:
+        result.revoke(terminate=True)
+    await_death(*children)
+    assert (len(host.notes("finally")), host.notes("handled")) == (1, ["SIGTERM"])
+    assert worker.stop() == 0
+    assert [result.state for result in results] == ["REVOKED"] * 2
+    assert [job.reason for job in host.queue.failed.list()] == ["cancelled"] * 2
+    assert "lack of memory" not in worker.log
 
 
 def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
@@ -275,7 +300,8 @@ def test_exit_on_stuck_ends_a_worker_whose_task_holds_the_gil(shop, host):
     os.kill(int(host.notes("waiting")[0]), signal.SIGKILL)
 
 
-def test_a_wrong_option_of_ours_ends_the_worker_with_one_line(shop):
+def test_a_wrong_option_of_ours_ends_the_worker_with_one_line_whatever_loggers_are_disabled(shop):
+    shop.configure("dictConfig")
     worker = shop.start(ours="--concurrency 3")
     assert worker.wait() == 1
     assert "SQLQUEUE_WORKER_OPTIONS cannot have --concurrency" in worker.log

@@ -32,7 +32,7 @@ HONOURED = {
         beat_cron_starting_deadline beat_max_loop_interval beat_schedule beat_schedule_filename beat_scheduler beat_sync_every
         signal:beat_init signal:beat_embedded_init --beat --schedule_filename --scheduler""",
     "by Celery's command and its worker object": """
-        worker_direct worker_hijack_root_logger worker_log_color worker_log_datefmt worker_log_format worker_redirect_stdouts
+        worker_hijack_root_logger worker_log_color worker_log_datefmt worker_log_format worker_redirect_stdouts
         worker_redirect_stdouts_level worker_task_log_datefmt worker_task_log_format worker_timer worker_timer_precision
         signal:celeryd_init signal:celeryd_after_setup signal:import_modules signal:worker_init signal:worker_shutdown
         signal:worker_shutting_down signal:setup_logging signal:after_setup_logger signal:after_setup_task_logger
@@ -41,6 +41,7 @@ HONOURED = {
         task_acks_late task_acks_on_failure task_acks_on_failure_or_timeout task_acks_on_timeout task_default_exchange
         task_default_exchange_type task_create_missing_queue_exchange_type task_default_priority task_default_queue
         task_default_rate_limit task_default_routing_key task_queues task_reject_on_worker_lost worker_disable_rate_limits
+        task_publish_retry task_publish_retry_policy
         broker_url broker_write_url broker_transport broker_transport_options signal:task_received signal:task_revoked""",
     "by our pool and consumer: see processes/test_celery_command.py": """
         broker_connection_retry broker_connection_retry_on_startup task_retry_on_worker_lost task_soft_time_limit task_time_limit
@@ -54,8 +55,8 @@ WITHOUT_MEANING = {
         broker_channel_error_retry broker_connection_max_retries broker_connection_timeout broker_failover_strategy broker_heartbeat
         broker_heartbeat_checkrate broker_host broker_login_method broker_native_delayed_delivery_queue_type broker_password
         broker_pool_acquire_timeout broker_pool_limit broker_port broker_read_url broker_use_ssl broker_user broker_vhost
-        task_compression task_create_missing_queue_type task_default_delivery_mode task_default_queue_type task_publish_retry
-        task_publish_retry_policy task_queue_max_priority worker_cancel_long_running_tasks_on_connection_loss
+        task_compression task_create_missing_queue_type task_default_delivery_mode task_default_queue_type
+        task_queue_max_priority worker_cancel_long_running_tasks_on_connection_loss
         worker_detect_quorum_queues""",
     "workers exchange no messages, and revocations are in the database": """
         control_* event_* beat_remote_control_max_tick_age worker_enable_remote_control worker_pool_restarts worker_state_db
@@ -87,6 +88,7 @@ REFUSED = {
     "task_serializer": ("pickle", "JSON"),
     "worker_agent": ("shop:Agent", "remove this setting"),
     "worker_consumer": ("shop:Consumer", "remove this setting"),
+    "worker_direct": (True, "a queue with -Q"),
     "worker_pool": (OtherPool, "use prefork, threads, solo or gevent"),
     "--pool": (OtherPool, "use prefork, threads, solo or gevent"),
 }

@@ -9,7 +9,7 @@ import pytest
 from celery import Task, signals
 from celery.contrib.testing import worker as testing
 
-from sqlqueue import NotConfigured, Queue, RegistrationError
+from sqlqueue import NotConfigured, OptionError, Queue, RegistrationError
 from sqlqueue.celery import attach
 from tests.support.workers import PATIENCE, eventually
 
@@ -32,6 +32,25 @@ def test_the_worker_of_celerys_fixture_runs_tasks_again_and_again(app, queue, mo
     result = double.delay(4)
     queue.drain()
     assert result.result == 8
+
+
+def test_each_test_can_have_its_own_application_and_declare_tasks_late(make_app, queue, monkeypatch):
+    for name in ("first", "second"):
+        attach(app := make_app(worker_pool="prefork"), queue)
+        monkeypatch.setattr(app.log, "setup", lambda **options: None)
+        with testing.start_worker(app, perform_ping_check=False) as worker:
+            task = app.task(name=name)(lambda: 1)
+            worker.reload()
+            assert task.delay().get(timeout=PATIENCE, interval=0.01) == 1
+            assert [source.name for source in worker.consumer.task_consumer.queues] == ["celery"]
+            with pytest.raises(NotConfigured, match="celeryd_after_setup"):
+                worker.consumer.add_task_queue("mail")
+
+
+def test_the_fixture_raises_if_its_worker_cannot_start(app, monkeypatch):
+    monkeypatch.setattr(app.log, "setup", lambda **options: None)
+    with pytest.raises(OptionError, match="cannot take the queue 'a b'"):
+        testing.start_worker(app, perform_ping_check=False, queues=["a b"]).__enter__()
 
 
 def test_a_worker_waits_for_its_tables_and_another_thread_can_stop_it(make_app, tmp_path, listen, caplog):

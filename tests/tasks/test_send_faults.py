@@ -11,6 +11,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from unittest.mock import patch
 
 import dramatiq
 import pytest
@@ -21,7 +22,7 @@ from cryptography.fernet import Fernet
 from dramatiq.middleware import TimeLimitExceeded
 from sqlalchemy.orm import Session
 
-from sqlqueue import ArgumentError, Queue
+from sqlqueue import ArgumentError, BoundJob, Queue
 from sqlqueue.celery import attach
 from sqlqueue.events import JobPushed
 from sqlqueue.testing import Clock
@@ -344,3 +345,18 @@ def test_a_server_that_is_down_is_an_outage_and_a_missing_table_is_not(make_app,
         with pytest.raises(sa.exc.OperationalError) as caught:
             app.send_task("note")
     assert isinstance(caught.value, OperationalError) == is_down
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize(("options", "is_sent"), [({"retry_policy": {"max_retries": 30}}, True), ({}, False)])
+def test_a_send_outlasts_an_outage_if_its_retry_policy_says_so(note, queue, options, is_sent):
+    errors = [sa.exc.OperationalError("INSERT", None, sqlite3.OperationalError("the server is gone"))]
+
+    def enqueue_now(job, original=BoundJob.enqueue_now):
+        if errors:
+            raise errors.pop()
+        return original(job)
+
+    with patch.object(BoundJob, "enqueue_now", enqueue_now), suppress(OperationalError):
+        note.apply_async(**options)
+    assert queue.size("later") == is_sent

@@ -27,8 +27,9 @@ from .loading import QueueLoader
 __all__ = ["fork_and_run", "serve_requests"]
 
 FILES_OF_A_REQUEST = 4
-CAUGHT = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGCHLD")
+STOP_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP") if hasattr(signal, name)]
 """Some platforms signal every process of a service. The template ends only with its worker."""
+SIGNAL_POLL_SECONDS = 0.1
 
 
 def fork_and_run(call: Callable[[], object], *, closing: Iterable[socket.socket | Channel]) -> int:
@@ -75,16 +76,28 @@ class _Forker:
         self._signals, self._signal_writer = socket.socketpair()
         self._signal_writer.setblocking(False)
         signal.set_wakeup_fd(self._signal_writer.fileno())
-        for name in CAUGHT:
-            signal.signal(getattr(signal, name), lambda number, frame: None)
+        for number in (*STOP_SIGNALS, signal.SIGCHLD):
+            signal.signal(number, lambda number, frame: None)
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # only a pending signal tells its sender
+        self._worker = os.getppid()
         self._selector = selectors.PollSelector()
         self._selector.register(requests, selectors.EVENT_READ, self._fork)
         self._selector.register(self._signals, selectors.EVENT_READ, self._report_exits)
 
     def run(self) -> None:
         while True:
-            for key, _ in self._selector.select():
+            ready = self._selector.select(SIGNAL_POLL_SECONDS)
+            self._pass_on_signals()  # before their sender may be forgotten
+            for key, _ in ready:
                 key.data()
+
+    def _pass_on_signals(self) -> None:
+        """
+        A job that signals its parent means the worker.
+        """
+        while received := signal.sigtimedwait(STOP_SIGNALS, 0):
+            if received.si_pid in self._statuses:
+                os.kill(self._worker, received.si_signo)
 
     def _fork(self) -> None:
         _, received, _, _ = socket.recv_fds(self._requests, 1, FILES_OF_A_REQUEST)
@@ -128,8 +141,9 @@ class _Forker:
 
 def _be_child(files: Sequence[int]) -> None:
     signal.set_wakeup_fd(-1)
-    for name in CAUGHT:
-        signal.signal(getattr(signal, name), signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+    for number in (*STOP_SIGNALS, signal.SIGCHLD):
+        signal.signal(number, signal.SIG_DFL)
     # As in a fork by multiprocessing, this runs the hooks by which libraries drop their parent's connections, and waits
     # for threads at the end. `start()` cannot be used, because it would free the pids of other children.
     process: Any = multiprocessing.Process(target=child_process.main, args=(list(sys.path), *files))

@@ -34,12 +34,14 @@ from .run import EXIT_SECONDS, IsolatedRun
 __all__ = ["ChildPool"]
 
 LOAD_SECONDS = 300.0
+UNWIND_SECONDS = 2.0  # less than the delay of a job that is handed back
 NO_CHILD = Outcome(Status.RELEASED, SETUP_RETRY_DELAY, note="there was no process for it")
 
 
 class _Child(ChildProcess):
     index = 0
     jobs = 0
+    is_unwinding = False
 
 
 class ChildPool:
@@ -129,7 +131,7 @@ class ChildPool:
             self._end_transaction(held)
         with self._guard:
             del self._busy[held]
-            is_spent = run.is_too_large or child.jobs == self._hosting.max_child_jobs
+            is_spent = child.is_unwinding or run.is_too_large or child.jobs == self._hosting.max_child_jobs
             if not (child.is_killed or is_spent or self._is_closed):
                 self._idle.append(child)
                 return outcome
@@ -143,13 +145,12 @@ class ChildPool:
             self._is_closed = True
             idle = self._idle
             self._idle = []
-            busy = list(self._busy)
-            for child in self._busy.values():
-                child.kill()
+            for held, child in self._busy.items():
+                self._end_job(held, child)
         self._dismiss(idle)
         until = time.monotonic() + EXIT_SECONDS
-        # Give the slots time to end the transactions of the killed children.
-        while any(held in self._busy for held in busy) and time.monotonic() < until:
+        # Give the slots time to end the other children and their transactions.
+        while self._indexes and time.monotonic() < until:
             time.sleep(0.01)
 
     def _end_transaction(self, held: HeldJob) -> None:
@@ -168,7 +169,18 @@ class ChildPool:
         with self._guard:  # or the child could have another job by the time of the kill
             for held, child in self._busy.items():
                 if held.lease == lease:
-                    child.kill()
+                    self._end_job(held, child)
+
+    def _end_job(self, held: HeldJob, child: _Child) -> None:
+        number = self._hosting.unwind_signal
+        if number is None or not self._registry.is_task(held.delivery.name):
+            child.kill()
+        elif not child.is_unwinding:
+            child.is_unwinding = True
+            child.send_signal(number)
+            timer = threading.Timer(UNWIND_SECONDS, child.kill)
+            timer.daemon = True
+            timer.start()
 
     def _take_idle(self, held: HeldJob) -> _Child | None:
         with self._guard:
@@ -198,8 +210,6 @@ class ChildPool:
             self._indexes.add(index)
         with contextlib.ExitStack() as unless_loaded:
             unless_loaded.callback(self._indexes.discard, index)
-            if hosting.before_child is not None:
-                hosting.before_child()
             process = Process("child", self._worker, child_index=index, setup=hosting.child_setup)
             target = partial(serve, process, self._find_loader(), logger_levels(), self._max_memory)
             child = _Child(target, "sqlqueue isolated", hosting.fork)

@@ -100,6 +100,7 @@ class IsolatedRun:
         registry = self._app.registry
         timed_out = time.monotonic() >= self._timeout_at
         stacks = handler_stacks(self._child.stacks())
+        was_killed_here = self._child.is_killed or held.lost
         code = self._child.close()
         if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database.store, held):
             log.warning("job %d (%s) is done; then its process %s", *held.label, describe_exit(code), job=held.delivery)
@@ -112,7 +113,7 @@ class IsolatedRun:
             reason = Reason.TIMED_OUT
             is_final = bool(options.fail_on_timeout)
         else:
-            hint = ", perhaps for lack of memory" if code == -signal.SIGKILL else ""
+            hint = ", perhaps for lack of memory" if code == -signal.SIGKILL and not was_killed_here else ""
             error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
             reason = Reason.WORKER_LOST
             is_final = options.on_worker_lost == "fail"

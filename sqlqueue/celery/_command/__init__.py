@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ...cli.hosted import enable_loggers
 from ...errors import NotConfigured
 from .._control import check_settings
 from .._differences import check_any_worker, consumer_extensions
@@ -29,12 +30,11 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     """
     Make Celery's worker object create our pool and our consumer.
     """
+    enable_loggers()
     check_settings(library.app)
     check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
     if problems := list(consumer_extensions(library.app)):
         raise NotConfigured("; ".join(problems))
-    if hasattr(controller, "ensure_started"):  # Celery's fixture would wait for ever for a worker without tables
-        library.bridge.queue.workers()
     check_flags(controller, has_schedules=library.has_schedules)
     setup = read_setup(controller)
     consumer = Consumer(controller, library, setup)
@@ -42,3 +42,6 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     controller.pool_cls = pool_like(controller.pool_cls, consumer.prepare)
     controller.consumer_cls = consumer.attach
     controller.wait_for_soft_shutdown = consumer.wait_for_soft_shutdown
+    if hasattr(controller, "ensure_started"):  # the worker of Celery's test fixture
+        library.bridge.queue.workers()  # raises without tables, for which the worker would wait
+        controller.ensure_started = consumer.ensure_started

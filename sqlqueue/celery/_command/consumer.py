@@ -13,10 +13,11 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from types import SimpleNamespace
+from typing import Any, NoReturn, TypeVar
 
 from celery.apps.worker import safe_say
-from celery.exceptions import WorkerShutdown
+from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker import state
 
 from celery import bootsteps, platforms, signals
@@ -27,9 +28,9 @@ from ..._worker.isolation.template import Template
 from ..._worker.settings import Hosting
 from ...cli.forks import METRICS_VARIABLE
 from ...cli.hosted import HostedWorker
-from ...errors import SqlQueueError
+from ...errors import NotConfigured, SqlQueueError
 from .._library import CeleryLibrary
-from .._processes import CommandSetup
+from .._processes import UNWIND_SIGNAL, CommandSetup
 from .options import make_worker
 
 __all__ = ["Consumer"]
@@ -48,7 +49,6 @@ class Consumer:
     """
 
     connection = None
-    task_consumer = None
     event_dispatcher = None
     hub = None
     steps = ()
@@ -64,6 +64,7 @@ class Consumer:
         self._hosted: HostedWorker
         self._template: Template | None = None
         self._calls: stdlib_queue.SimpleQueue[Callable[[], None]] = stdlib_queue.SimpleQueue()
+        self._ready: Future[None] = Future()
         self._is_running = False
         self._is_closed = False
 
@@ -72,6 +73,7 @@ class Consumer:
     def attach(self, on_task: object, *, pool: Any, timer: Any, **options: object) -> Consumer:
         self.pool = pool
         self.timer = timer
+        timer.schedule.apply_entry = partial(_apply_timer_entry, timer.schedule.apply_entry)
         # Its thread would only look for tasks in Celery's own lists.
         self.controller.steps[:] = [step for step in self.controller.steps if step.label != "Autoscaler"]
         signals.beat_embedded_init.connect(_end_with_worker)
@@ -87,10 +89,12 @@ class Consumer:
             parts_of(queue).registry.load()
             self._hosted = make_worker(self.controller, queue, self._setup)
             parts_of(self._hosted.worker.queue).database.engine  # noqa: B018  # imports the driver for all children
-        except SqlQueueError as error:
-            raise _shutdown_after(error) from error
+        except Exception as error:
+            self._fail(error)
         if self._setup.pool == "solo":
             signals.worker_process_init.send(sender=self.hostname)
+        elif self._setup.pool == "prefork":
+            signals.worker_before_create_process.send(sender=self.pool)
         if self._setup.forks:
             self._template = Template(self._hosted.worker.queue)
 
@@ -111,10 +115,10 @@ class Consumer:
         finally:
             self._is_running = False
             self.shutdown()
-        if isinstance(hosted.error, SqlQueueError):
-            raise _shutdown_after(hosted.error)
         if hosted.error is not None:
-            raise hosted.error
+            self._fail(hosted.error)
+        if _is_set(state.should_stop):  # as in Celery, a shutdown that has begun warm ends as one
+            raise WorkerShutdown(state.should_stop)
         state.maybe_shutdown()
         if not self._is_closed:
             raise WorkerShutdown(hosted.exit_code or int(self._template is not None and self._template.has_died))
@@ -156,6 +160,31 @@ class Consumer:
             if self._template is not None:
                 self._template.close()
 
+    # --- called by applications and their tests
+
+    @property
+    def task_consumer(self) -> SimpleNamespace:
+        return SimpleNamespace(queues=list(self.app.amqp.queues.consume_from.values()), cancel=self.close)
+
+    def add_task_queue(self, *arguments: object, **options: object) -> NoReturn:
+        raise NotConfigured(
+            "a running worker cannot change its queues: use -Q, or app.amqp.queues.select_add() in celeryd_after_setup"
+        )
+
+    cancel_task_queue = add_task_queue
+
+    def update_strategies(self) -> None:
+        self._library.load()
+
+    def reset_rate_limits(self) -> None:
+        return  # each run reads its task's limit
+
+    def ensure_started(self) -> None:
+        """
+        Replaces the wait of Celery's test fixture, which would last for ever if the worker cannot start.
+        """
+        self._ready.result()
+
     # --- called by our worker
 
     def announce_ready(self) -> None:
@@ -167,6 +196,7 @@ class Consumer:
             self._send_heartbeat()
             self.timer.call_repeatedly(options.get("heartbeat_interval") or HEARTBEAT_SECONDS, self._send_heartbeat)
         self.controller.ready_callback(self)
+        self._ready.set_result(None)
 
     def _send_heartbeat(self) -> None:
         if self._hosted.worker.status in ("running", "stopping"):
@@ -185,7 +215,7 @@ class Consumer:
             fork=None if self._template is None else self._template.fork,
             ready_children=int(controller.min_concurrency),
             max_child_jobs=int(controller.max_tasks_per_child or 0) or None,
-            before_child=partial(signals.worker_before_create_process.send, sender=self.pool),
+            unwind_signal=UNWIND_SIGNAL,
         )
 
     # --- threads
@@ -221,6 +251,14 @@ class Consumer:
         elif _is_set(state.should_stop) or self._is_closed:
             self._hosted.stop("warm shutdown")
 
+    def _fail(self, error: BaseException) -> NoReturn:
+        if not self._ready.done():
+            self._ready.set_exception(error)
+        if not isinstance(error, SqlQueueError):
+            raise error
+        log.error("%s", error)
+        raise WorkerShutdown(1) from error
+
     def _stop_without_template(self, reason: str) -> None:
         self._hosted.stop(reason)
         log.error("%s, so the worker stops", reason)
@@ -230,10 +268,16 @@ def _is_set(flag: object) -> bool:
     return flag is not None and flag is not False  # it holds an exit code, which may be 0
 
 
-def _shutdown_after(error: SqlQueueError) -> BaseException:
-    log.error("%s", error)
-    shutdown: BaseException = WorkerShutdown(1)
-    return shutdown
+def _apply_timer_entry(apply: Callable[[object], None], entry: object) -> None:
+    """
+    Let a timer's function end the worker by raising. Celery's event loop would call it in the main thread.
+    """
+    try:
+        apply(entry)
+    except WorkerTerminate as exit:
+        state.should_terminate = exit.code or 0
+    except SystemExit as exit:
+        state.should_stop = exit.code or 0
 
 
 def _end_with_worker(**signal: object) -> None:

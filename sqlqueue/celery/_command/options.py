@@ -28,6 +28,10 @@ MAX_CONCURRENCY = 1000
 def check_flags(controller: Any, *, has_schedules: bool) -> None:
     if controller.options.get("beat") and has_schedules:
         raise NotConfigured("with schedules=True the workers fire beat_schedule, so -B would send each task twice")
+    if controller.app.conf.worker_direct:
+        raise NotConfigured(
+            "worker_direct makes queue names with @, which are not valid: give each worker a queue with -Q"
+        )
     if controller.options.get("autoscale"):
         log.warning("--autoscale starts children as they are needed, up to its maximum, but does not end idle ones")
 
