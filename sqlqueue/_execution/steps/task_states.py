@@ -74,8 +74,8 @@ def is_busy(task: asyncio.Task[Any]) -> bool:
         is_asyncio = str(frame.f_globals.get("__name__")).startswith("asyncio.")
         if is_asyncio and name in WAITS_FOR_TASKS:
             return False
-    # Among what a task refers to is the future that it awaits. Those of a task and a gather are subclasses.
-    return not any(asyncio.isfuture(part) and type(part) is not asyncio.Future for part in gc.get_referents(task))
+    awaited = task._fut_waiter  # type: ignore[attr-defined]  # noqa: SLF001  # it has no accessor
+    return awaited is None or type(awaited) is asyncio.Future  # those of a task and of a gather are subclasses
 
 
 def is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
