@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
+from celery.app.defaults import DEFAULTS
 from celery.local import Proxy
 
 from celery import Celery, Task
@@ -20,12 +21,25 @@ from .._arguments.task_payloads import StoredTask
 from .._jobs.tasks import Process
 from .._queue import Queue, parts_of
 from .._tasks.bridge import Bridge
+from .._telemetry.logs import log
 from ..errors import RegistrationError
 from ._library import CeleryLibrary
 
 __all__ = ["Applications"]
 
 MAX_CANDIDATES = 10
+WORKER_SETTINGS = (
+    "beat_schedule",
+    "imports",
+    "include",
+    "result_backend",
+    "task_acks_late",
+    "task_annotations",
+    "task_soft_time_limit",
+    "task_time_limit",
+    "worker_concurrency",
+    "worker_pool",
+)
 
 
 class Applications:
@@ -113,16 +127,23 @@ class Applications:
                 f"the Celery applications {' and '.join(sorted(names))} each have tasks, and a worker can serve only "
                 "one: run «celery -A … worker» for each, with separate queues"
             )
-        first_name = self._candidates[0].app.main
+        candidates = declaring or self._candidates
+        first_name = candidates[0].app.main
+        chosen = max(reversed(candidates), key=lambda library: (*_rank(library), library.app.main == first_name))
+        if any(library.app.main != first_name for library in candidates):
+            log.warning(
+                "tasks run with the Celery application %s, and the others only send. "
+                "To choose, run «celery -A … worker»",
+                chosen.app.main,
+            )
+        return chosen
 
-        def rank(library: CeleryLibrary) -> tuple[int, int, bool]:
-            app = library.app
-            conf = app.conf
-            has_own_call = app.Task.__call__ is not Task.__call__
-            traits = (has_own_call, conf.imports or conf.include, conf.result_backend, conf.beat_schedule)
-            return sum(map(bool, traits)), len(app.tasks), app.main == first_name
 
-        return max(reversed(declaring or self._candidates), key=rank)
+def _rank(library: CeleryLibrary) -> tuple[bool, bool, int]:
+    app = library.app
+    has_own_call = app.Task.__call__ is not Task.__call__
+    changed = [name for name in WORKER_SETTINGS if (app.conf.get(name) or None) != (DEFAULTS[name] or None)]
+    return library.has_schedules, app.set_as_current, has_own_call + len(changed)
 
 
 def _declares_tasks(app: Celery) -> bool:

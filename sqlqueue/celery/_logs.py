@@ -11,13 +11,13 @@ from functools import partial
 from typing import Any
 
 from celery.app import trace
-from celery.worker import strategy
+from celery.worker import request, strategy
 
 from celery import Celery, signals
 
 from .._tasks.runs import Shared
 
-__all__ = ["logging_set_up"]
+__all__ = ["log_like_celerys_worker", "logging_set_up"]
 
 _users = Shared()
 
@@ -33,6 +33,19 @@ def logging_set_up(app: Celery, *, is_child: bool) -> Iterator[None]:
         signals.after_setup_task_logger.send(**about, logger=task_logger, format=conf.worker_task_log_format)
     with _users.using(partial(_printing, is_child=is_child)):
         yield
+
+
+def log_like_celerys_worker() -> None:
+    """
+    Under `celery worker`, make the application's logging configuration apply as it did with a broker.
+    """
+    for logger in (strategy.logger, request.logger):
+        logger.disabled = False  # we import them before `dictConfig` disables the existing loggers, and Celery after
+    ours = logging.getLogger("sqlqueue")
+    theirs = logging.getLogger("celery.worker")
+    if _has_handler(theirs) and not _has_handler(ours):  # the configuration names only Celery's loggers
+        ours.parent = theirs
+        ours.setLevel(ours.level)  # clears the cached levels
 
 
 @contextmanager

@@ -8,6 +8,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -21,7 +22,7 @@ from kombu.common import Broadcast
 from kombu.transport.virtual.exchange import TopicExchange
 from kombu.utils import json as kombu_json
 
-from celery import Celery
+from celery import Celery, signals
 
 from .._arguments.task_payloads import StoredTask
 from .._database.dialects.urls import BROKER_SCHEME
@@ -49,6 +50,10 @@ FOR_THE_BROKER = (
     "timeout",
 )
 """Arguments of `publish` that say how a message travels. They are not stored."""
+
+_is_beat = ContextVar("sqlqueue_is_beat", default=False)
+"""Beat waits for the database. It would only log a failed send, and skip a nightly task because of a restart."""
+signals.beat_init.connect(lambda **signal: _is_beat.set(True), weak=False)
 
 
 class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
@@ -196,7 +201,7 @@ def _patience(policy: Mapping[str, Any] | None) -> float:
     The sum of the pauses of a retry policy. Celery's default only replaces a stale connection, as our pools do anyway.
     """
     if not policy or policy == DEFAULTS["task_publish_retry_policy"]:
-        return 0.0
+        return math.inf if _is_beat.get() else 0.0
     if policy.get("max_retries") is None:
         return math.inf
     first, step, longest = (policy.get(f"interval_{name}", 1) for name in ("start", "step", "max"))

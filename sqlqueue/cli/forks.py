@@ -76,10 +76,12 @@ def _warn_of_shared_state() -> None:
 def _connected_peers() -> Iterator[str]:
     for file in map(int, os.listdir("/proc/self/fd")):
         with suppress(OSError):  # it is no socket, or not connected
+            is_blocking = os.get_blocking(file)
             found = socket.socket(fileno=file)
             try:
                 peer = found.getpeername()
             finally:
                 found.detach()
+                os.set_blocking(file, is_blocking)  # a default timeout has changed it
             if peer and file > 2 and found.type == socket.SOCK_STREAM:
                 yield f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else str(peer)

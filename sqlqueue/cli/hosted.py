@@ -25,7 +25,7 @@ from .._worker.worker import Worker, request_stop, set_hosting
 from ..errors import OptionError
 from .work import metrics_served, work
 
-__all__ = ["HostedWorker", "enable_loggers", "native_queues"]
+__all__ = ["HostedWorker", "native_queues", "set_up_loggers"]
 
 VARIABLE = "SQLQUEUE_WORKER_OPTIONS"
 OPTIONS = (
@@ -109,13 +109,15 @@ class HostedWorker:
             self.ended.set()
 
 
-def enable_loggers() -> None:
+def set_up_loggers() -> None:
     """
-    Undo the default of `dictConfig`, which disables the loggers that a configuration from before sqlqueue cannot name.
+    Make our loggers fit into a configuration that was written without them.
     """
-    for name, logger in list(logging.root.manager.loggerDict.items()):
-        if name.partition(".")[0] == "sqlqueue" and isinstance(logger, logging.Logger):
-            logger.disabled = False
+    jobs = logging.getLogger("sqlqueue.jobs")
+    for logger in (logging.getLogger("sqlqueue"), jobs):
+        logger.disabled = False  # by default, `dictConfig` disables the loggers that it does not name
+    if not jobs.level:
+        jobs.setLevel(max(jobs.getEffectiveLevel(), logging.WARNING))  # the library has its own lines for each task
 
 
 def native_queues(queue: Queue) -> list[str]:

@@ -19,7 +19,7 @@ from .._telemetry.logs import log
 from .._telemetry.tracing import flush_before_exit
 from .._worker.settings import Hosting
 from ..cli.forks import METRICS_VARIABLE
-from ..cli.hosted import HostedWorker, enable_loggers, native_queues
+from ..cli.hosted import HostedWorker, native_queues, set_up_loggers
 from ..cli.work import metrics_served
 from ..errors import OptionError, SqlQueueError
 from ._command import Command
@@ -44,7 +44,8 @@ class Runner:
     """
 
     def __init__(self, worker: dramatiq.Worker, queue: Queue, command: Command | None) -> None:
-        enable_loggers()
+        if command is not None:
+            set_up_loggers()
         self.paused = False
         self.paused_event = threading.Event()
         self.exit_code = 0

@@ -77,7 +77,10 @@ def stop_when_told(**arguments):
 
 
 if "dictConfig" in USES:
-    LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
+    LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}}
+    LOGGING["handlers"]["none"] = {"class": "logging.NullHandler"}
+    LOGGING["root"] = {"handlers": ["all" if "root" in USES else "none"], "level": "INFO"}
+    LOGGING["loggers"] = {} if "root" in USES else {"celery.worker": {"handlers": ["all"]}}
     signals.setup_logging.connect(lambda **arguments: logging.config.dictConfig(LOGGING), weak=False)
 
 

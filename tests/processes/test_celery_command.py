@@ -237,6 +237,20 @@ def test_a_terminated_task_can_clean_up_and_is_killed_if_it_goes_on(shop, host):
     assert "lack of memory" not in worker.log
 
 
+@needs("worker_soft_shutdown_timeout")  # which came with the hard one
+def test_a_hard_shutdown_hands_the_task_of_solo_back(shop, host):
+    shop.configure("dictConfig root")
+    shop.send("wait_late")
+    worker = shop.start("-P solo")
+    host.notes("waiting")
+    for number in (1, 2):
+        worker.process.send_signal(signal.SIGQUIT)
+        host.notes("worker_shutting_down", number)
+    worker.stop(signal.SIGQUIT)
+    assert ([job.attempts for job in host.queue.find()], host.queue.failed.count()) == ([0], 0)
+    assert "] received" in worker.log
+
+
 def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
     result, worker = shop.send("freeze"), shop.start("-c 2 -B -l info", "--lease 3")
     host.notes("waiting")

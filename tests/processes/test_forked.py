@@ -17,10 +17,11 @@ on_sqlite = pytest.mark.databases("sqlite")
 
 FORKED = "--isolated --fork --concurrency 1"
 HEAD = """
-import atexit, os, sqlalchemy as sa
+import atexit, gc, logging.handlers, multiprocessing.util, os, socket, sqlalchemy as sa
 from sqlqueue import Queue
 from tests.support.apps.host_app import note
 
+socket.setdefaulttimeout(30)
 engine = sa.create_engine(os.environ.pop("SQLQUEUE_URL"))
 queue = Queue(engine)
 """
@@ -74,20 +75,25 @@ def test_children_share_neither_pooled_connections_nor_exit_handlers_with_the_wo
             with engine.connect() as connection:
                 note("backend", connection.scalar(sa.text("SELECT pg_backend_pid()")))
             atexit.register(note, "exit", os.getpid())
+            multiprocessing.util.Finalize(None, note, ["finalized"], exitpriority=0)
 
         look.function()
+        gc.freeze()
+        logging.getLogger("shop").addHandler(logging.handlers.MemoryHandler(10, target=logging.FileHandler("log.notes")))
+        logging.getLogger("shop").warning("imported")
     """
     host.push("look")
     worker = work_on(host, code, "--stop-when-empty")
     assert worker.wait() == 0
     assert len(set(host.notes("backend"))) == len(host.notes("backend")) == len(host.notes("exit")) == 2
+    assert (host.notes("log"), len(host.notes("finalized"))) == (["imported"], 2)
     assert "--fork" not in worker.log
 
 
 @on_sqlite
 def test_the_metrics_of_children_are_served_and_what_forks_cannot_have_is_named(host):
     code = """
-        import concurrent.futures, socket, prometheus_client
+        import concurrent.futures, prometheus_client
 
         mails = prometheus_client.Counter("mails", "Sent mails.")
         queue.job(name="mail")(lambda: (mails.inc(), note("mail")))

@@ -84,6 +84,7 @@ def test_a_worker_that_must_not_retry_at_its_start_exits(make_app, tmp_path):
         ("30", "extra argument"),
         ("--shard eu", "no shards"),
         ("--fork", "It takes"),
+        ("--shutdown-timeout 1", "pool solo"),
     ],
 )
 def test_wrong_worker_options_are_named(app, monkeypatch, caplog, options, words):
@@ -110,8 +111,8 @@ class TestSeveralApplications:
     def create(self, make_app, queue, monkeypatch):
         """Each application gets the task `who`, as with `shared_task`. One that `declares` it has it as a global variable."""
 
-        def create(label, main="shop", declares=False, **settings):
-            attach(app := make_app(main, **settings), queue)
+        def create(label, main="shop", declares=False, schedules=False, **settings):
+            attach(app := make_app(main, **settings), queue, schedules=schedules)
 
             def who():
                 create.ran.append(label)
@@ -127,13 +128,14 @@ class TestSeveralApplications:
 
     def test_the_last_of_a_factory_runs_the_tasks(self, create, queue):
         first = create("first")
+        first.app.task(name="extra")(lambda: None)
         for number in range(15):
             create(f"app{number}")
             first.delay()
             queue.drain()
         assert create.ran == [f"app{number}" for number in range(15)]
 
-    @pytest.mark.parametrize("sign", [{"declares": True}, {"include": ["json"]}])
+    @pytest.mark.parametrize("sign", [{"declares": True}, {"include": ["json"]}, {"task_acks_late": True}, {"schedules": True}])
     @pytest.mark.parametrize("name", ["shop", "sender"])
     def test_those_that_only_send_do_not(self, create, queue, sign, name):
         tasks = [create("early", name), create("real", **sign), create("late", name)]

@@ -11,6 +11,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from unittest.mock import patch
 
 import dramatiq
@@ -348,8 +349,11 @@ def test_a_server_that_is_down_is_an_outage_and_a_missing_table_is_not(make_app,
 
 
 @pytest.mark.any_database
-@pytest.mark.parametrize(("options", "is_sent"), [({"retry_policy": {"max_retries": 30}}, True), ({}, False)])
-def test_a_send_outlasts_an_outage_if_its_retry_policy_says_so(note, queue, options, is_sent):
+@pytest.mark.parametrize("sender", ["request", "retry policy", "beat"])
+def test_only_beat_and_a_send_with_a_retry_policy_outlast_an_outage(note, queue, sender):
+    options, variables = {"retry_policy": {"max_retries": 30}} if sender == "retry policy" else {}, copy_context()
+    if sender == "beat":
+        variables.run(signals.beat_init.send, sender=None)
     errors = [sa.exc.OperationalError("INSERT", None, sqlite3.OperationalError("the server is gone"))]
 
     def enqueue_now(job, original=BoundJob.enqueue_now):
@@ -358,5 +362,5 @@ def test_a_send_outlasts_an_outage_if_its_retry_policy_says_so(note, queue, opti
         return original(job)
 
     with patch.object(BoundJob, "enqueue_now", enqueue_now), suppress(OperationalError):
-        note.apply_async(**options)
-    assert queue.size("later") == is_sent
+        variables.run(note.apply_async, **options)
+    assert queue.size("later") == (sender != "request")

@@ -7,7 +7,7 @@ from __future__ import annotations
 import atexit
 import contextlib
 import logging
-import multiprocessing
+import multiprocessing.util
 import os
 import selectors
 import signal
@@ -147,6 +147,7 @@ def _be_child(files: Sequence[int]) -> None:
     # As in a fork by multiprocessing, this runs the hooks by which libraries drop their parent's connections, and waits
     # for threads at the end. `start()` cannot be used, because it would free the pids of other children.
     process: Any = multiprocessing.Process(target=child_process.main, args=(list(sys.path), *files))
+    atexit.register(vars(multiprocessing.util)["_exit_function"])  # newer Pythons leave it to a handler that we cleared
     code = process._bootstrap()  # noqa: SLF001  # see above
     atexit._run_exitfuncs()  # noqa: SLF001  # `os._exit` skips the handlers that this child has registered
     flush_before_exit()

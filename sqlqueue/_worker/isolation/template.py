@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import logging
 import os
 import signal
 import socket
@@ -46,6 +47,7 @@ class Template:
         self._is_closed = False
         self._on_death: Callable[[str], object] = lambda reason: None
         _close_idle_connections()
+        _flush_logs()
         gc.freeze()  # or each child's first collection would copy the pages that it shares
         with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
             self._requests, far = socket.socketpair()
@@ -157,6 +159,17 @@ def _close_idle_connections() -> None:
     """
     Empty the pools of the application's engines, or all children would share the connections in them.
     """
+    gc.unfreeze()  # the search would skip what the application has frozen
     for engine in gc.get_referrers(Engine):
         if type(engine) is Engine and isinstance(engine.pool, QueuePool) and engine.pool.checkedin():
             engine.dispose(close=not engine.dialect.is_async)  # only its event loop could close an async one
+
+
+def _flush_logs() -> None:
+    """
+    Write the records that handlers have buffered, or each child would write them again.
+    """
+    for logger in (logging.root, *logging.root.manager.loggerDict.values()):
+        for handler in getattr(logger, "handlers", ()):
+            with contextlib.suppress(OSError, ValueError):  # its stream is closed
+                handler.flush()

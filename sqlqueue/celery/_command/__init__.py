@@ -14,11 +14,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...cli.hosted import enable_loggers
+from ...cli.hosted import set_up_loggers
 from ...errors import NotConfigured
 from .._control import check_settings
 from .._differences import check_any_worker, consumer_extensions
 from .._library import CeleryLibrary
+from .._logs import log_like_celerys_worker
 from .consumer import Consumer
 from .options import check_flags, read_setup
 from .pool import pool_like
@@ -30,7 +31,9 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     """
     Make Celery's worker object create our pool and our consumer.
     """
-    enable_loggers()
+    if hasattr(controller, "setup_logging"):  # the worker of a test leaves logging alone
+        set_up_loggers()
+        log_like_celerys_worker()
     check_settings(library.app)
     check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
     if problems := list(consumer_extensions(library.app)):
@@ -38,6 +41,7 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     check_flags(controller, has_schedules=library.has_schedules)
     setup = read_setup(controller)
     consumer = Consumer(controller, library, setup)
+    controller.task_events = False
     controller.use_eventloop = False
     controller.pool_cls = pool_like(controller.pool_cls, consumer.prepare)
     controller.consumer_cls = consumer.attach

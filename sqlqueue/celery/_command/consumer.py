@@ -22,6 +22,7 @@ from celery.worker import state
 
 from celery import bootsteps, platforms, signals
 
+from ..._jobs.outcomes import Outcome
 from ..._queue import parts_of
 from ..._telemetry.logs import log
 from ..._worker.isolation.template import Template
@@ -103,6 +104,7 @@ class Consumer:
         self._thread = threading.current_thread()
         self._is_running = True
         hosted.start(self._hosting())
+        self._pass_on_flags()
         threading.Thread(target=self._watch_flags, name="sqlqueue-celery", daemon=True).start()
         if self._template is not None:
             self._template.watch(self._stop_without_template)
@@ -206,7 +208,7 @@ class Consumer:
         controller = self.controller
         hosting = Hosting(child_setup=self._setup, owns_process=self._thread is threading.main_thread())
         if self._setup.pool == "solo":
-            return hosting._replace(in_main_thread=self._in_own_thread)
+            return hosting._replace(in_main_thread=self._run_solo)
         if self._setup.pool != "prefork":
             return hosting
         if self._hosted.metrics_port and "prometheus_client" in sys.modules and METRICS_VARIABLE not in os.environ:
@@ -219,6 +221,14 @@ class Consumer:
         )
 
     # --- threads
+
+    def _run_solo(self, run: Callable[[], Outcome]) -> Outcome:
+        outcome = self._in_own_thread(run)
+        if isinstance(outcome.error, WorkerTerminate) and _is_set(state.should_terminate):
+            # A signal handler has raised that inside the task. So it is no failure, and the job is handed back.
+            self._hosted.stop("hard shutdown", abort=True)
+            self._hosted.ended.wait()
+        return outcome
 
     def _in_own_thread(self, function: Callable[[], T]) -> T:
         future: Future[T] = Future()

@@ -55,7 +55,12 @@ def make_worker(controller: Any, queue: Queue, setup: CommandSetup) -> HostedWor
         options["wait_for_database"] = 0
     if not setup.forks:
         options["queue_factory"] = queue_factory(controller.app)
-    return HostedWorker(queue, _queues(controller, queue), node=setup.hostname, **options)
+    hosted = HostedWorker(queue, _queues(controller, queue), node=setup.hostname, **options)
+    if setup.pool == "solo" and (hosted.worker.shutdown_timeout is not None or hosted.worker.exit_on_stuck):
+        raise NotConfigured(
+            "--shutdown-timeout and --exit-on-stuck cannot end a task of the pool solo: use -c 1 instead"
+        )
+    return hosted
 
 
 def _concurrency(controller: Any) -> int:
