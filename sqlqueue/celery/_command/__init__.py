@@ -2,10 +2,11 @@
 `celery worker` on sqlqueue.
 
 Celery's own worker object reads the flags, sets up logging, sends the signals, runs the bootsteps and handles the
-signals of the process. Two of its components are replaced:
+signals of the process. Only its pool and its consumer are replaced.
 
     pool.py        forks the template at the point where Celery would fork its children
     consumer.py    runs our worker until Celery or that worker wants to end
+    main_loop.py   keeps Celery's thread meanwhile, and passes its shutdown on
     options.py     turns the flags into that worker's options
     spawning.py    lets a child that is not forked find the application
 """

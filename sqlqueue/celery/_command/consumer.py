@@ -5,24 +5,17 @@ What Celery's worker gets as its consumer: the component whose `start` returns o
 from __future__ import annotations
 
 import os
-import queue as stdlib_queue  # gevent replaces its classes
 import sys
 import threading
-import time
-from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
-from celery.apps.worker import safe_say
-from celery.exceptions import WorkerShutdown, WorkerTerminate
-from celery.worker import state
+from celery.exceptions import WorkerShutdown
 
 from celery import bootsteps, platforms, signals
 
-from ..._jobs.outcomes import Outcome
 from ..._queue import parts_of
 from ..._telemetry.logs import log
 from ..._worker.isolation.template import Template
@@ -32,21 +25,17 @@ from ...cli.hosted import HostedWorker
 from ...errors import NotConfigured, SqlQueueError
 from .._library import CeleryLibrary
 from .._processes import UNWIND_SIGNAL, CommandSetup
+from .main_loop import MainLoop, apply_timer_entry, raise_if_shut_down
 from .options import make_worker
 
 __all__ = ["Consumer"]
 
-T = TypeVar("T")
-
-POLL_SECONDS = 0.05
 HEARTBEAT_SECONDS = 2.0  # Celery's default
 
 
 class Consumer:
     """
-    Runs our worker in a thread. Celery's thread meanwhile sends `worker_ready`, and runs the tasks of the pool `solo`.
-
-    Celery's signal handlers only set flags in `celery.worker.state`. A further thread passes those on to our worker.
+    Starts our worker, and has the attributes that Celery and applications expect of a consumer.
     """
 
     connection = None
@@ -64,17 +53,18 @@ class Consumer:
         self._setup = setup
         self._hosted: HostedWorker
         self._template: Template | None = None
-        self._calls: stdlib_queue.SimpleQueue[Callable[[], None]] = stdlib_queue.SimpleQueue()
+        self._loop: MainLoop
         self._ready: Future[None] = Future()
-        self._is_running = False
-        self._is_closed = False
+        self._closed = threading.Event()
+        self._thread: threading.Thread | None = None
+        """The thread that is in `start`, while our worker runs."""
 
     # --- called by Celery, in this order
 
     def attach(self, on_task: object, *, pool: Any, timer: Any, **options: object) -> Consumer:
         self.pool = pool
         self.timer = timer
-        timer.schedule.apply_entry = partial(_apply_timer_entry, timer.schedule.apply_entry)
+        timer.schedule.apply_entry = partial(apply_timer_entry, timer.schedule.apply_entry)
         # Its thread would only look for tasks in Celery's own lists.
         self.controller.steps[:] = [step for step in self.controller.steps if step.label != "Autoscaler"]
         signals.beat_embedded_init.connect(_end_with_worker)
@@ -101,44 +91,26 @@ class Consumer:
 
     def start(self) -> None:
         hosted = self._hosted
-        self._thread = threading.current_thread()
-        self._is_running = True
+        self._loop = MainLoop(hosted, self._closed, is_solo=self._setup.pool == "solo")
         hosted.start(self._hosting())
-        self._pass_on_flags()
-        threading.Thread(target=self._watch_flags, name="sqlqueue-celery", daemon=True).start()
+        self._thread = threading.current_thread()
         if self._template is not None:
             self._template.watch(self._stop_without_template)
         try:
-            self._serve_calls()
-        except BaseException:  # a signal handler has raised
-            hosted.stop("hard shutdown", abort=True)
-            self._serve_calls()
-            raise
+            self._loop.run()
         finally:
-            self._is_running = False
+            self._thread = None
             self.shutdown()
         if hosted.error is not None:
             self._fail(hosted.error)
-        if _is_set(state.should_stop):  # as in Celery, a shutdown that has begun warm ends as one
-            raise WorkerShutdown(state.should_stop)
-        state.maybe_shutdown()
-        if not self._is_closed:
+        raise_if_shut_down()
+        if not self._closed.is_set():
             raise WorkerShutdown(hosted.exit_code or int(self._template is not None and self._template.has_died))
 
     def wait_for_soft_shutdown(self) -> None:
-        """
-        Give running tasks `worker_soft_shutdown_timeout` before a cold shutdown. This runs in a signal handler.
-        """
-        seconds = self.app.conf.get("worker_soft_shutdown_timeout") or 0
-        if not (seconds and self._is_running) or self._setup.pool == "solo":
-            return
-        self._hosted.stop("soft shutdown")  # this thread runs no task, so it holds none of the worker's locks
-        safe_say(f"Soft Shutdown: running tasks have {seconds} s to finish")
-        until = time.monotonic() + seconds
-        while time.monotonic() < until:
-            if self._hosted.ended.is_set() or _is_set(state.should_terminate):
-                return
-            time.sleep(POLL_SECONDS)
+        seconds = self.app.conf.get("worker_soft_shutdown_timeout")
+        if seconds and self._thread is not None:
+            self._loop.wait_for_tasks(seconds)
 
     def cancel_active_requests(self) -> None:
         return  # Celery sets `should_terminate` next
@@ -146,18 +118,18 @@ class Consumer:
     cancel_all_unacked_requests = cancel_active_requests  # its name before Celery 5.6
 
     def close(self) -> None:
-        self._is_closed = True
+        self._closed.set()
 
     def stop(self) -> None:
         """
         Wait for the running tasks, if another thread has called `stop()` of Celery's worker.
         """
         self.close()
-        if self._is_running and threading.current_thread() is not self._thread:
+        if self._thread not in (None, threading.current_thread()):
             self._hosted.ended.wait()
 
     def shutdown(self) -> None:
-        if not self._is_running:
+        if self._thread is None:
             self._library.set_command(None)
             if self._template is not None:
                 self._template.close()
@@ -190,7 +162,7 @@ class Consumer:
     # --- called by our worker
 
     def announce_ready(self) -> None:
-        self._in_own_thread(self._announce_ready)
+        self._loop.call(self._announce_ready)
 
     def _announce_ready(self) -> None:
         options = self.controller.options
@@ -206,9 +178,9 @@ class Consumer:
 
     def _hosting(self) -> Hosting:
         controller = self.controller
-        hosting = Hosting(child_setup=self._setup, owns_process=self._thread is threading.main_thread())
+        hosting = Hosting(child_setup=self._setup, owns_process=threading.current_thread() is threading.main_thread())
         if self._setup.pool == "solo":
-            return hosting._replace(in_main_thread=self._run_solo)
+            return hosting._replace(in_main_thread=self._loop.call_handler)
         if self._setup.pool != "prefork":
             return hosting
         if self._hosted.metrics_port and "prometheus_client" in sys.modules and METRICS_VARIABLE not in os.environ:
@@ -219,47 +191,6 @@ class Consumer:
             max_child_jobs=int(controller.max_tasks_per_child or 0) or None,
             unwind_signal=UNWIND_SIGNAL,
         )
-
-    # --- threads
-
-    def _run_solo(self, run: Callable[[], Outcome]) -> Outcome:
-        outcome = self._in_own_thread(run)
-        if isinstance(outcome.error, WorkerTerminate) and _is_set(state.should_terminate):
-            # A signal handler has raised that inside the task. So it is no failure, and the job is handed back.
-            self._hosted.stop("hard shutdown", abort=True)
-            self._hosted.ended.wait()
-        return outcome
-
-    def _in_own_thread(self, function: Callable[[], T]) -> T:
-        future: Future[T] = Future()
-
-        def call() -> None:
-            try:
-                result = function()
-                self._pass_on_flags()  # before the slot takes the next task
-                future.set_result(result)
-            except BaseException as error:
-                future.set_exception(error)
-
-        self._calls.put(call)
-        return future.result()
-
-    def _serve_calls(self) -> None:
-        while not self._hosted.ended.is_set():
-            with suppress(stdlib_queue.Empty):
-                self._calls.get(timeout=1.0)()  # a signal to another thread does not end this wait
-
-    def _watch_flags(self) -> None:
-        while not self._hosted.ended.wait(POLL_SECONDS):
-            self._pass_on_flags()
-        self._calls.put(lambda: None)
-
-    def _pass_on_flags(self) -> None:
-        if _is_set(state.should_terminate):
-            # The process cannot end before a task in Celery's thread has.
-            self._hosted.stop("cold shutdown", abort=self._setup.pool != "solo")
-        elif _is_set(state.should_stop) or self._is_closed:
-            self._hosted.stop("warm shutdown")
 
     def _fail(self, error: BaseException) -> NoReturn:
         if not self._ready.done():
@@ -272,22 +203,6 @@ class Consumer:
     def _stop_without_template(self, reason: str) -> None:
         self._hosted.stop(reason)
         log.error("%s, so the worker stops", reason)
-
-
-def _is_set(flag: object) -> bool:
-    return flag is not None and flag is not False  # it holds an exit code, which may be 0
-
-
-def _apply_timer_entry(apply: Callable[[object], None], entry: object) -> None:
-    """
-    Let a timer's function end the worker by raising. Celery's event loop would call it in the main thread.
-    """
-    try:
-        apply(entry)
-    except WorkerTerminate as exit:
-        state.should_terminate = exit.code or 0
-    except SystemExit as exit:
-        state.should_stop = exit.code or 0
 
 
 def _end_with_worker(**signal: object) -> None:

@@ -1,0 +1,126 @@
+"""
+What Celery's thread does while our worker runs in another, and how Celery's shutdown reaches that worker.
+"""
+
+from __future__ import annotations
+
+import queue as stdlib_queue  # gevent replaces its classes
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import TypeVar
+
+from celery.apps.worker import safe_say
+from celery.exceptions import WorkerShutdown, WorkerTerminate
+from celery.worker import state
+
+from ..._jobs.outcomes import Outcome
+from ...cli.hosted import HostedWorker
+
+__all__ = ["MainLoop", "apply_timer_entry", "raise_if_shut_down"]
+
+T = TypeVar("T")
+
+POLL_SECONDS = 0.05
+
+
+class MainLoop:
+    """
+    Makes the calls that belong in Celery's thread: `worker_ready`, and the tasks of the pool `solo`.
+
+    Celery's signal handlers only set flags in `celery.worker.state`. A further thread passes those on to our worker.
+    """
+
+    def __init__(self, hosted: HostedWorker, closed: threading.Event, *, is_solo: bool) -> None:
+        self._hosted = hosted
+        self._closed = closed
+        self._is_solo = is_solo
+        self._calls: stdlib_queue.SimpleQueue[Callable[[], None]] = stdlib_queue.SimpleQueue()
+
+    def run(self) -> None:
+        """
+        Serve calls until the worker, which has been started, has ended.
+        """
+        self._pass_on_flags()
+        threading.Thread(target=self._watch_flags, name="sqlqueue-celery", daemon=True).start()
+        try:
+            self._serve_calls()
+        except BaseException:  # a signal handler has raised
+            self._hosted.stop("hard shutdown", abort=True)
+            self._serve_calls()
+            raise
+
+    def wait_for_tasks(self, seconds: float) -> None:
+        """
+        Give running tasks some time before a cold shutdown. This runs in a signal handler.
+        """
+        if self._is_solo:
+            return
+        self._hosted.stop("soft shutdown")  # this thread runs no task, so it holds none of the worker's locks
+        safe_say(f"Soft Shutdown: running tasks have {seconds} s to finish")
+        until = time.monotonic() + seconds
+        while time.monotonic() < until and not (self._hosted.ended.is_set() or _is_set(state.should_terminate)):
+            time.sleep(POLL_SECONDS)
+
+    def call_handler(self, run: Callable[[], Outcome]) -> Outcome:
+        outcome = self.call(run)
+        if isinstance(outcome.error, WorkerTerminate) and _is_set(state.should_terminate):
+            # A signal handler has raised that inside the task. So it is no failure, and the job is handed back.
+            self._hosted.stop("hard shutdown", abort=True)
+            self._hosted.ended.wait()
+        return outcome
+
+    def call(self, function: Callable[[], T]) -> T:
+        future: Future[T] = Future()
+
+        def make_call() -> None:
+            try:
+                result = function()
+                self._pass_on_flags()  # before the slot takes the next task
+                future.set_result(result)
+            except BaseException as error:
+                future.set_exception(error)
+
+        self._calls.put(make_call)
+        return future.result()
+
+    def _serve_calls(self) -> None:
+        while not self._hosted.ended.is_set():
+            with suppress(stdlib_queue.Empty):
+                self._calls.get(timeout=1.0)()  # a signal to another thread does not end this wait
+
+    def _watch_flags(self) -> None:
+        while not self._hosted.ended.wait(POLL_SECONDS):
+            self._pass_on_flags()
+        self._calls.put(lambda: None)
+
+    def _pass_on_flags(self) -> None:
+        if _is_set(state.should_terminate):
+            # The process cannot end before a task in Celery's thread has.
+            self._hosted.stop("cold shutdown", abort=not self._is_solo)
+        elif _is_set(state.should_stop) or self._closed.is_set():
+            self._hosted.stop("warm shutdown")
+
+
+def raise_if_shut_down() -> None:
+    if _is_set(state.should_stop):  # as in Celery, a shutdown that has begun warm ends as one
+        raise WorkerShutdown(state.should_stop)
+    state.maybe_shutdown()
+
+
+def _is_set(flag: object) -> bool:
+    return flag is not None and flag is not False  # it holds an exit code, which may be 0
+
+
+def apply_timer_entry(apply: Callable[[object], None], entry: object) -> None:
+    """
+    Let a timer's function end the worker by raising. Celery's event loop would call it in the main thread.
+    """
+    try:
+        apply(entry)
+    except WorkerTerminate as exit:
+        state.should_terminate = exit.code or 0
+    except SystemExit as exit:
+        state.should_stop = exit.code or 0
