@@ -23,6 +23,7 @@ from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
 from .._tasks.bridge import Bridge
 from ..errors import LockTimeout, NotConfigured
+from ._errors import translating_outages
 from ._events import NO_EVENTS
 from ._inspecting import QUESTIONS, answer
 
@@ -59,7 +60,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         self._bridge = bridge
 
     def purge(self, connection: object = None) -> int:
-        return sum(shard.clear(name) for shard in self._bridge.each_shard() for name in self.app.amqp.queues)
+        counts = (shard.clear(name) for shard in self._bridge.each_shard() for name in self.app.amqp.queues)
+        return translating_outages(lambda: sum(counts))
 
     discard_all = purge
 
@@ -99,7 +101,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
                     "revoke() commits by itself, and SQLite has one writer at a time: "
                     "commit your open transaction first"
                 )
-            database.write(partial(revoke, tables=database.tables, keys=keys, terminate=terminate))
+            revocation = partial(revoke, tables=database.tables, keys=keys, terminate=terminate)
+            translating_outages(partial(database.write, revocation))
         # Store the state now, as Celery's workers do, so that nobody waits for the result until the task is due.
         backend = self.app.backend
         if not isinstance(backend, DisabledBackend):

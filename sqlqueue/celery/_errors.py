@@ -1,19 +1,22 @@
 """
-Errors of a send that are both SQLAlchemy's and Kombu's `OperationalError`, which Celery raises if its broker is down.
+Errors that are both SQLAlchemy's and Kombu's `OperationalError`, which Celery raises if its broker is down.
 
 Result backends and the failed table store the names of this module and its classes.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 from kombu import exceptions
 from sqlalchemy import exc
 
 from .._database import ErrorKind, kind_of
 
-__all__ = ["as_outage"]
+__all__ = ["translating_outages"]
+
+T = TypeVar("T")
 
 
 class DBAPIError(exc.DBAPIError, exceptions.OperationalError):  # type: ignore[misc]  # Kombu has no types
@@ -60,7 +63,17 @@ SUBCLASSES: dict[type[Exception], type[Exception]] = {
 }
 
 
-def as_outage(error: Exception) -> Exception | None:
+def translating_outages(call: Callable[[], T]) -> T:
+    try:
+        return call()
+    except Exception as error:
+        outage = _as_outage(error)
+        if outage is None:
+            raise
+        raise outage from error.__cause__
+
+
+def _as_outage(error: Exception) -> Exception | None:
     """
     A copy of the error that is Kombu's too, if it says that the database cannot be used now.
     """

@@ -13,7 +13,7 @@ from typing import Any
 
 from .._execution.timeouts import frames_from
 from .._tasks.runs import TaskRun, current_task
-from ._errors import as_outage
+from ._errors import translating_outages
 from ._interrupting import holding_soft_limit
 from ._notices import CHORD_UNLOCK
 
@@ -26,13 +26,8 @@ def send_guarded(send: Callable[..., object], /, *args: Any, **kwargs: Any) -> o
     """
     run = current_task()
     call = partial(send, *args, **kwargs)
-    try:
-        return call() if run is None else _send_in_run(call, run)
-    except Exception as error:
-        outage = as_outage(error)  # not in `publish`, where Celery would try to reconnect to a broker
-        if outage is None:
-            raise
-        raise outage from error.__cause__
+    # Not in `publish`, where Celery would try to reconnect to a broker.
+    return translating_outages(call if run is None else partial(_send_in_run, call, run))
 
 
 def _send_in_run(send: Callable[[], object], run: TaskRun) -> object:

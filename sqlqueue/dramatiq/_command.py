@@ -4,15 +4,18 @@ A worker process of the command `dramatiq`: how to recognize it, and how to end 
 
 from __future__ import annotations
 
+import importlib
 import inspect
 import signal
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from types import FrameType
 
 import dramatiq
+
+from .._queue import Queue
 
 __all__ = ["Command", "find_command"]
 
@@ -25,6 +28,8 @@ class Command:
 
     processes: int
     is_first_process: bool
+    load_queue: Callable[[], Queue]
+    """Sets the application up as the command has, in the child process of an isolated job."""
     _signals: int = 0
     _has_signalled: bool = False
 
@@ -51,5 +56,18 @@ def find_command(worker: dramatiq.Worker) -> Command | None:
     """
     for frame, _ in traceback.walk_stack(inspect.currentframe()):
         if frame.f_globals.get("__name__") == "dramatiq.cli" and frame.f_locals.get("worker") is worker:
-            return Command(frame.f_locals["args"].processes, is_first_process=frame.f_locals["worker_id"] == 0)
+            flags = frame.f_locals["args"]
+            load = partial(_load_queue, flags.broker, flags.modules)
+            return Command(flags.processes, is_first_process=frame.f_locals["worker_id"] == 0, load_queue=load)
     return None
+
+
+def _load_queue(broker_path: str, modules: Sequence[str]) -> Queue:
+    from dramatiq import cli
+
+    _, broker = cli.import_broker(broker_path)  # type: ignore[no-untyped-call]
+    broker.emit_after("process_boot")
+    for module in modules:
+        importlib.import_module(module)
+    queue: Queue = broker._bridge.queue  # noqa: SLF001  # hidden from users, not from this package
+    return queue

@@ -139,7 +139,8 @@ class Runner:
         return known & self._chosen if self._chosen else known
 
     def _make_worker(self, queues: Collection[str]) -> HostedWorker:
-        return HostedWorker(self._queue, sorted(queues), concurrency=self._concurrency)
+        factory = None if self._command is None else self._command.load_queue
+        return HostedWorker(self._queue, sorted(queues), concurrency=self._concurrency, queue_factory=factory)
 
     def _stop_worker(self, reason: str, *, abort: bool = False) -> None:
         if (hosted := self._hosted) is not None:

@@ -194,6 +194,25 @@ def test_exit_on_stuck_ends_the_command_if_an_actor_holds_the_gil(shop):
     assert "in freeze" in shop.read()
 
 
+FACTORY = """
+import os, dramatiq, sqlqueue.dramatiq
+
+def set_up():
+    queue = sqlqueue.Queue(os.environ["SHOP_URL"])
+    dramatiq.set_broker(sqlqueue.dramatiq.SqlQueueBroker(queue))
+    mail = dramatiq.actor(print, actor_name="mail", queue_name="mail")
+    queue.job(name="native", isolated=True)(lambda: mail.send() and None)
+"""
+
+
+def test_the_child_of_an_isolated_job_calls_the_factory_of_the_command(shop, queue):
+    (shop.folder / "factory.py").write_text(FACTORY)
+    with queue.begin() as session:
+        queue.push_named(session, "native", {})
+    assert shop.start("dramatiq factory:set_up -p 1", "--max-jobs 1").wait(PATIENCE) == 0
+    assert [job.name for job in queue.find()] == ["mail"]
+
+
 def test_an_error_of_the_worker_ends_the_command(shop):
     shop.url = f"sqlite:///{shop.folder}/no-tables.db"
     assert shop.start("dramatiq shop -p 1", "--wait-for-database 0").wait(PATIENCE) == 1

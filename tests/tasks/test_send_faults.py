@@ -364,3 +364,11 @@ def test_only_beat_and_a_send_with_a_retry_policy_outlast_an_outage(note, queue,
     with patch.object(BoundJob, "enqueue_now", enqueue_now), suppress(OperationalError):
         variables.run(note.apply_async, **options)
     assert queue.size("later") == (sender != "request")
+
+
+def test_revoke_and_purge_raise_kombus_error_too(make_app, tmp_path):
+    with Queue(f"postgresql+psycopg:///shop?host={tmp_path}") as queue:
+        attach(app := make_app(), queue)
+        for call in (app.control.purge, lambda: app.control.revoke("id")):
+            with pytest.raises(OperationalError):
+                call()
