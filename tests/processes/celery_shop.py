@@ -80,7 +80,9 @@ if "dictConfig" in USES:
     LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}}
     LOGGING["handlers"]["none"] = {"class": "logging.NullHandler"}
     LOGGING["root"] = {"handlers": ["all" if "root" in USES else "none"], "level": "INFO"}
-    LOGGING["loggers"] = {} if "root" in USES else {"celery.worker": {"handlers": ["all"]}}
+    LOGGING["loggers"] = (
+        {} if "root" in USES else {"celery.worker": {"handlers": ["all"], "level": "CRITICAL" if "quiet" in USES else "INFO"}}
+    )
     signals.setup_logging.connect(lambda **arguments: logging.config.dictConfig(LOGGING), weak=False)
 
 

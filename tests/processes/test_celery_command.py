@@ -322,6 +322,13 @@ def test_a_wrong_option_of_ours_ends_the_worker_with_one_line_whatever_loggers_a
     assert "Traceback" not in worker.log
 
 
+def test_an_application_that_keeps_errors_out_of_celerys_log_keeps_them_out_of_ours(shop, host):
+    shop.configure("dictConfig quiet")
+    shop.send("fail")
+    worker = shop.start(ours="--stop-when-empty")
+    assert (worker.wait(), host.queue.failed.count(), "KeyError" in worker.log) == (0, 1, False)
+
+
 class TestUnderOurCommand:
     def test_children_get_the_clean_up_of_django_and_solo_runs_one_task_at_a_time(self, shop, host):
         shop.configure("django", worker_pool="solo")

@@ -33,8 +33,8 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     Make Celery's worker object create our pool and our consumer.
     """
     if hasattr(controller, "setup_logging"):  # the worker of a test leaves logging alone
+        log_like_celerys_worker()  # first, as it decides which level our loggers inherit
         set_up_loggers()
-        log_like_celerys_worker()
     check_settings(library.app)
     check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
     if problems := list(consumer_extensions(library.app)):
