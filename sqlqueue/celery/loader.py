@@ -11,12 +11,11 @@ import os
 import threading
 from collections.abc import Callable
 from operator import attrgetter
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery.app.amqp import AMQP
 from celery.app.control import Control
 from celery.loaders import default
-from celery.loaders.app import AppLoader
 
 from celery import Celery
 
@@ -25,13 +24,24 @@ from .._queue import Queue
 from ..errors import NotConfigured
 from . import ATTACHED, attach
 
+if TYPE_CHECKING:  # Celery has no types, and a public class needs a known base
+
+    class AppLoader:
+        app: Any
+
+        def read_configuration(self, *arguments: Any, **options: Any) -> Any: ...
+        def init_worker(self) -> None: ...
+
+else:
+    from celery.loaders.app import AppLoader
+
 __all__ = ["Loader"]
 
 _queues: dict[object, Queue] = {}
 _attaching = threading.RLock()
 
 
-class Loader(AppLoader):  # type: ignore[misc]  # Celery has no types
+class Loader(AppLoader):
     """
     Attaches each application whose broker URL is a database URL with `sqlqueue+` in front. Others are left alone.
 

@@ -75,13 +75,13 @@ class HostedWorker:
             except OptionError as error:
                 raise OptionError(f"the worker cannot take the queue {name!r}: {error}") from None
         chosen = dict.fromkeys(queues, 1) if len(queues) > 1 else list(queues)
-        self.worker = Worker(queue.shard(shard), chosen, **options)
+        self.worker: Worker = Worker(queue.shard(shard), chosen, **options)
         if node is not None:
             self.worker.name += ":" + re.sub(r"[^A-Za-z0-9_.@-]", "-", node)[:MAX_NODE_NAME]
-        self.exit_code = 1
+        self.exit_code: int = 1
         """Once it has ended: 0, or 1 after an error or if running jobs were cut short."""
         self.error: BaseException | None = None
-        self.ended = threading.Event()
+        self.ended: threading.Event = threading.Event()
         self._stopped: set[bool] = set()
 
     def start(self, hosting: Hosting) -> None:
