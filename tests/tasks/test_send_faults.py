@@ -4,6 +4,7 @@ Sends that meet a time limit, an outage or a size limit, and retries that are ne
 
 from __future__ import annotations
 
+import gc
 import pickle
 import sqlite3
 import subprocess
@@ -107,11 +108,13 @@ class TestASoftLimit:
 
     def test_is_not_lost_in_a_receiver_that_sends(self, run, note, app):
         def receive(**arguments):
-            signals.before_task_publish.disconnect(receive)
+            signals.before_task_publish.disconnect(receive, sender="note")
             outlast_limit()
             note.delay()
 
-        result = run(lambda task: note.delay().id, lambda: signals.before_task_publish.connect(receive))
+        # Before the first send: after a garbage collection, Celery 5.4 may overlook a receiver that comes later.
+        signals.before_task_publish.connect(receive, sender="note")
+        result = run(lambda task: note.delay().id, gc.collect)
         assert isinstance(result.result, SoftTimeLimitExceeded)
 
     def test_ends_the_wait_for_the_database(self, run, note, outage):
