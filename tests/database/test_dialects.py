@@ -33,6 +33,7 @@ from tests.support.internals import (
     own_database,
     tables_of,
 )
+from tests.support.process_list import process_table
 from tests.support.rows import jobs_in, moment_of, put, put_each
 from tests.support.servers import Database
 from tests.support.workers import eventually
@@ -233,7 +234,7 @@ def open_transactions(observer: Engine) -> int:
         else:
             time.sleep(0.11)  # InnoDB refreshes this table only when nobody has read it for 0.1 s
             query = (
-                "SELECT count(*) FROM information_schema.innodb_trx JOIN information_schema.processlist ON id = trx_mysql_thread_id"
+                f"SELECT count(*) FROM information_schema.innodb_trx JOIN {process_table(connection.engine)} ON id = trx_mysql_thread_id"
                 " WHERE id <> connection_id() AND db = DATABASE() AND trx_state = 'RUNNING'"
             )
         return int(connection.exec_driver_sql(query).scalar_one())

@@ -22,6 +22,7 @@ from sqlalchemy.pool import Pool
 
 from sqlqueue import Queue
 from tests.support.internals import own_database
+from tests.support.process_list import process_table
 from tests.support.producers import job_ids
 from tests.support.servers import Database
 from tests.support.workers import eventually
@@ -160,7 +161,7 @@ def close_idle_connections(queue: Queue, observer: Engine) -> None:
     with observer.connect() as connection:
         for number in idle:
             connection.exec_driver_sql(f"SELECT pg_terminate_backend({number})" if is_postgresql else f"KILL CONNECTION {number}")
-        alive = sa.text("SELECT pid FROM pg_stat_activity" if is_postgresql else "SELECT id FROM information_schema.processlist")
+        alive = sa.text("SELECT pid FROM pg_stat_activity" if is_postgresql else f"SELECT id FROM {process_table(observer)}")
         eventually(lambda: set(connection.scalars(alive)).isdisjoint(idle))
     time.sleep(0.1)  # no server is back sooner
 

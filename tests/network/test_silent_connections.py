@@ -19,6 +19,7 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
 from tests.support.internals import keeping, local_address, own_database, server_sessions, silence, sockets, watch_quickly
 from tests.support.network import COMMIT
+from tests.support.process_list import running_beside
 from tests.support.row_locks import is_locked
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
@@ -92,6 +93,23 @@ def test_a_handler_that_awaits_an_answer_in_vain_is_retried_and_its_locks_are_fr
     run_to_the_end(far, queue)
     assert (attempts, account()) == ([1, 2], 1)
     assert CLOSED in caplog.text
+
+
+@pytest.mark.databases("mysql", "mariadb")
+def test_silence_is_noticed_while_another_session_runs_a_statement_with_an_emoji(queue, network, observer, caplog):
+    far, attempts = queue_through(network, "url"), []
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        if context.attempt == 1:
+            network.cut_at(b"4711", "swallow")
+            session.execute(sa.text("SELECT 4711"))
+
+    register(far, "url", work)
+    with running_beside(observer, "'🙂'".encode()):
+        run_to_the_end(far, queue)
+    assert attempts == [1, 2]
+    assert "the server is not working for it" in caplog.text
 
 
 @pytest.mark.parametrize("is_applied", [False, True], ids=["lost", "applied"])

@@ -13,6 +13,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Fixed, JobContext, Queue
 from tests.support.cli import done, run
 from tests.support.internals import after, own_database, register_worker, server_sessions, tables_of
+from tests.support.process_list import running_beside
 from tests.support.row_locks import is_locked
 from tests.support.servers import PASSWORD
 from tests.support.stepped import SERVICES, SteppedWorker
@@ -90,6 +91,17 @@ def test_its_job_and_its_order_key_go_on_and_it_costs_one_attempt(database, queu
 
 def make_due_first(observer, queue):
     queue.run_now(jobs(observer, queue)[0]["id"])
+
+
+@pytest.mark.databases("mysql", "mariadb")
+@pytest.mark.parametrize("literal", [f"'x{'🙂' * 50}'".encode(), b"_binary'\x94\xff'"], ids=["emoji", "binary"])
+def test_its_locks_are_freed_whatever_statements_other_sessions_run(database, queue, observer, account, attempts, literal):
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost, running_beside(observer, literal):
+        expire(observer, queue)
+        miss_heartbeats(observer, queue, lost, 46)
+        watch(healthy)
+        assert not is_locked(observer)
+        assert own_database(queue).read(lambda connection: connection.scalar(sa.text("SELECT 'é'"))) == "é"
 
 
 @pytest.mark.databases("postgresql")

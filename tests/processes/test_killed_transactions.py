@@ -8,6 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from tests.support.pgbouncer import block_of_manual
+from tests.support.process_list import process_table
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.workers import eventually
 
@@ -54,7 +55,7 @@ def is_running(observer):
     if observer.dialect.name == "postgresql":
         query = "SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(300)'"
     else:
-        query = "SELECT 1 FROM information_schema.processlist WHERE info = 'SELECT 1 FROM stock WHERE amount = 9 FOR UPDATE'"
+        query = f"SELECT 1 FROM {process_table(observer)} WHERE info = 'SELECT 1 FROM stock WHERE amount = 9 FOR UPDATE'"
     with observer.connect() as connection:
         return connection.scalar(sa.text(query))
 

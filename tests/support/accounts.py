@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
+from tests.support.process_list import process_table
 from tests.support.servers import Database
 
 USER = f"sqlqueue_plain_{os.getpid()}"  # roles belong to the server, which parallel test processes share
@@ -32,7 +33,7 @@ class Account:
 
     def sessions(self):
         postgresql = "SELECT pid FROM pg_stat_activity WHERE usename = :user"
-        query = postgresql if self.administrator.postgresql else "SELECT id FROM information_schema.processlist WHERE user = :user"
+        query = postgresql if self.administrator.postgresql else f"SELECT id FROM {process_table(self.observer)} WHERE user = :user"
         with self.observer.connect() as connection:
             return set(connection.scalars(sa.text(query), {"user": USER}))
 

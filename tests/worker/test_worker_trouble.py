@@ -28,6 +28,7 @@ from tests.support.internals import (
     shorten_lock_waits,
     supervisor_of,
 )
+from tests.support.process_list import process_table
 from tests.support.rows import Trap, apply_and_lose, at_statement, in_threads, lose
 from tests.support.servers import Database, Server, free_port
 from tests.support.stepped import SteppedWorker
@@ -58,7 +59,7 @@ def kill_connections(observer: Engine) -> int:
             others = "datname = current_database() AND pid <> pg_backend_pid()"
             return len(connection.execute(text(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}")).all())
         others = "db = DATABASE() AND id <> CONNECTION_ID()"
-        ids = connection.scalars(text(f"SELECT id FROM information_schema.processlist WHERE {others}")).all()
+        ids = connection.scalars(text(f"SELECT id FROM {process_table(killer)} WHERE {others}")).all()
         for id in ids:
             with contextlib.suppress(DBAPIError):  # it has just gone by itself
                 connection.execute(text(f"KILL {id}"))

@@ -8,6 +8,7 @@ wanted one is ever ended. Behind a pooler nothing is marked: it gives each trans
 from __future__ import annotations
 
 import hashlib
+import json
 from contextlib import closing
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -15,6 +16,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .orphans import NOT_SUPPORTED, kill
+from .process_list import list_sessions
 
 __all__ = ["Activity", "ServerSession", "activity_of", "end_session", "mark_session", "sessions_of"]
 
@@ -94,14 +96,13 @@ def activity_of(connection: sa.Connection, session: ServerSession, seconds: floa
         if is_absent:
             return Activity.ABSENT
         return Activity.UNKNOWN if changed is None else Activity.WORKING
-    is_waiting = f"command = 'Sleep' AND time >= {seconds:f}"
-    query = f"SELECT {VIEWPOINT}, (SELECT {is_waiting} FROM information_schema.processlist WHERE id = {session.id:d})"
-    viewpoint, is_absent = connection.exec_driver_sql(query).one()
-    # The session may be on a former primary, or working on another node of a cluster.
-    is_elsewhere = viewpoint.split()[0] != session.origin.split()[0]
-    if is_elsewhere or (is_absent is None and viewpoint != session.origin):
-        return Activity.UNKNOWN
-    return Activity.WORKING if is_absent == 0 else Activity.ABSENT
+    viewpoint = connection.exec_driver_sql(f"SELECT {VIEWPOINT}").scalar_one()
+    if viewpoint.split()[0] != session.origin.split()[0]:
+        return Activity.UNKNOWN  # the session may be on a former primary, or working on another node of a cluster
+    listed = list_sessions(connection).get(session.id)
+    if listed is None:
+        return Activity.ABSENT if viewpoint == session.origin else Activity.UNKNOWN  # another user may not see it
+    return Activity.ABSENT if listed.is_waiting and listed.seconds >= seconds else Activity.WORKING
 
 
 def sessions_of(
@@ -111,19 +112,31 @@ def sessions_of(
     The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for
     so long.
     """
-    if connection.dialect.name == "postgresql":
-        _as_login_role(connection)
-        in_database = "AND datname = current_database()" if in_this_database else ""
-        query = f"""
-            SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_stat_activity
-            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL {in_database}"""
-    else:  # only a privileged user can see which of them are in a transaction
-        in_database = "AND db = DATABASE()" if in_this_database else ""
-        query = f"""
-            SELECT id, '', time >= {seconds:f} FROM information_schema.processlist
-            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id {in_database}"""
-    rows = connection.exec_driver_sql(query)
+    if connection.dialect.name != "postgresql":
+        return _sessions_on_mysql(connection, owner, seconds, in_this_database=in_this_database)
+    in_database = "AND datname = current_database()" if in_this_database else ""
+    query = f"""
+        SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_stat_activity
+        WHERE {_is_marked(owner)} AND xact_start IS NOT NULL {in_database}"""
+    rows = _as_login_role(connection).exec_driver_sql(query)
     return {ServerSession(id, owner, origin): bool(is_silent) for id, origin, is_silent in rows}
+
+
+def _sessions_on_mysql(
+    connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool
+) -> dict[ServerSession, bool]:
+    """
+    All marked sessions count, because only a privileged user can see which of them are in a transaction.
+    """
+    listed = list_sessions(connection)
+    query = f"""
+        SELECT id, DATABASE() FROM JSON_TABLE('{json.dumps(list(listed))}', '$[*]' COLUMNS (id bigint PATH '$')) AS ids
+        WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id"""
+    return {
+        ServerSession(id, owner, ""): listed[id].seconds >= seconds
+        for id, this_database in connection.exec_driver_sql(query)
+        if not in_this_database or listed[id].database == this_database
+    }
 
 
 def end_session(connection: sa.Connection, session: ServerSession) -> None:
