@@ -318,6 +318,40 @@ def test_a_task_that_stays_busy_is_left_behind_with_a_warning(shop, caplog):
     assert "still busy outside of a step" in caplog.text
 
 
+@pytest.mark.parametrize("around", ["a wait", "a gather", "a wait in a branch"])
+def test_a_timeout_of_asyncio_around_a_wait_is_warned_of(shop, caplog, around):
+    async def limited(work):
+        async with asyncio.timeout(3600):
+            return await work
+
+    async def flow(context):
+        wait = context.wait_for_async("answer")
+        if around == "a wait in a branch":
+            return await asyncio.gather(limited(wait))
+        return await limited(wait if around == "a wait" else asyncio.gather(wait))
+
+    start_async(shop, flow)
+    assert statuses(shop.drain()) == ["released"]
+    assert caplog.text.count("pass timeout= to the wait") == 1
+
+
+def test_timeouts_that_are_not_meant_for_a_wait_are_not_warned_of(shop, caplog):
+    async def bounded(context, call_next):
+        async with asyncio.timeout(60):
+            return await call_next()
+
+    async def flow(context):
+        async with asyncio.timeout(60) as ended:
+            await context.step_async("ask", str)
+        async with asyncio.timeout(None):
+            await context.wait_for_async("answer")
+        return ended.expired()
+
+    start_async(shop, flow, timeout=60, middleware=[bounded])
+    assert statuses(shop.drain()) == ["released"]
+    assert "asyncio.timeout" not in caplog.text
+
+
 def test_a_gathered_error_is_stored_before_a_suspension(shop, clock):
     page = failing(1)
     start_async(

@@ -25,7 +25,7 @@ from ..._runs.halting import Halted
 from ..._runs.handler_run import HandlerRun
 from ..._telemetry.logs import log
 from .suspending import suspend
-from .task_states import is_busy, is_leaving_task_group, possible_branches, waits_for_partner
+from .task_states import is_busy, is_inside_timeout, is_leaving_task_group, possible_branches, waits_for_partner
 
 __all__ = ["Branches"]
 
@@ -46,6 +46,10 @@ OVERTAKEN = (
 STILL_BUSY = (
     "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
     "run now: put slow work into steps, and pass timeout= to a wait in place of asyncio.wait_for()"
+)
+INSIDE_TIMEOUT = (
+    "job %d (%s) is suspended inside asyncio.timeout() or asyncio.wait_for(), which cannot end a wait and starts over "
+    "in each run: pass timeout= to the wait"
 )
 
 
@@ -150,6 +154,8 @@ class Branches:
         """
         if self._coordinator is None:
             if self._run.task is None or not any(possible_branches(self._run)):
+                asyncio.get_running_loop().call_soon(self._warn_if_inside_timeout)
+                await asyncio.sleep(0)
                 suspend(self._run, [wait])
             self._coordinator = asyncio.create_task(self._coordinate())
         await self._wait_in(self._parked, number, wait)
@@ -381,6 +387,7 @@ class Branches:
         """
         waits = [waiter.wait for waiter in self._parked if waiter.wait is not None]
         if not (self.in_flight or self._must_wait_for_tasks("is suspended")):
+            self._warn_if_inside_timeout()
             with suppress(Halted):
                 suspend(self._run, waits)
             return 0
@@ -388,6 +395,11 @@ class Branches:
             now = self._run.delivery.clock()
             _release([waiter for waiter in self._parked if waiter.wait is not None and waiter.wait.ends <= now])
         return PAUSE
+
+    def _warn_if_inside_timeout(self) -> None:
+        tasks = (self._run.task, *(waiter.task for waiter in self._parked))
+        if any(task and is_inside_timeout(task) for task in tasks):
+            log.warning(INSIDE_TIMEOUT, *self._run.held.label, job=self._run.delivery)
 
     def _must_wait_for_tasks(self, ending: str) -> bool:
         """

@@ -10,16 +10,18 @@ import asyncio
 import gc
 from collections.abc import Iterator
 from contextvars import Context
+from types import MethodType
 from typing import Any
 
 from ..._jobs.context import run_in
 from ..._runs.handler_run import HandlerRun
 from ..timeouts import frames_of_coroutine
 
-__all__ = ["is_busy", "is_leaving_task_group", "possible_branches", "waits_for_partner"]
+__all__ = ["is_busy", "is_inside_timeout", "is_leaving_task_group", "possible_branches", "waits_for_partner"]
 
 STEP_METHODS = frozenset(f"{name}_async" for name in ("step", "now", "sleep", "wait_for", "receive", "join"))
 AROUND_HANDLER = ("sqlqueue._execution.runner", "sqlqueue._jobs.middleware")
+CALLING_HANDLER = ("sqlqueue._execution.handler_call", "sqlqueue._execution.timeouts")
 GROUP_EXIT = "TaskGroup.__aexit__"
 WAITS_FOR_TASKS = (
     GROUP_EXIT,
@@ -76,6 +78,29 @@ def is_busy(task: asyncio.Task[Any]) -> bool:
             return False
     awaited = task._fut_waiter  # type: ignore[attr-defined]  # noqa: SLF001  # it has no accessor
     return awaited is None or type(awaited) is asyncio.Future  # those of a task and of a gather are subclasses
+
+
+def is_inside_timeout(task: asyncio.Task[Any]) -> bool:
+    """
+    Whether the handler's code in a task is inside `asyncio.timeout()`. Python shows that only while the task waits.
+    """
+    is_inside = False
+    coroutine: Any = task.get_coro()
+    for frame in frames_of_coroutine(coroutine):
+        if frame.f_globals.get("__name__") in CALLING_HANDLER:
+            is_inside = False  # the timeouts so far are those of middleware and of the job, which limit one run
+        else:
+            is_inside = is_inside or any(map(_is_open_timeout, gc.get_referents(coroutine)))
+        coroutine = coroutine.cr_await
+    return is_inside
+
+
+def _is_open_timeout(part: object) -> bool:
+    """
+    An open `async with` block refers to its manager. Before Python 3.14 it does so through the bound `__aexit__`.
+    """
+    manager = part.__self__ if type(part) is MethodType else part
+    return type(manager) is asyncio.Timeout and manager.when() is not None and "[active]" in repr(manager)
 
 
 def is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
