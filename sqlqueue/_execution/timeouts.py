@@ -10,6 +10,7 @@ import contextvars
 import ctypes
 import gc
 import math
+import signal
 import sys
 import threading
 import time
@@ -139,6 +140,8 @@ class ThreadWatch(Watch):
         # never released.
         self._lock = threading.RLock()
         self._is_running = False
+        self.wake_signal: int | None = None
+        """Is sent after the exception, to end a sleep or a read. It needs a Python handler, and so the main thread."""
 
     def run(self, call: Callable[[], T]) -> T:
         """
@@ -204,6 +207,8 @@ class ThreadWatch(Watch):
 
     def _send(self) -> None:
         _set_async_exception(self._thread, self.error)
+        if self.wake_signal is not None:
+            signal.pthread_kill(self._thread, self.wake_signal)
 
     def _finish(self) -> None:
         """

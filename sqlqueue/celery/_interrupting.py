@@ -1,5 +1,5 @@
 """
-Soft time limits, and the termination of a task that runs in a thread. Hard limits are the job's timeout.
+Soft time limits, and the termination of a task that runs in a thread. A hard limit is the job's timeout.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Interruptions:
             run.soft_deadline = time.monotonic() + soft_limit
             call = partial(soft.run, call)
         if run.run.host.is_child:  # a cancellation kills its process
-            return call()
+            return _call_in_child(call, run.run.watch)
         watch = kind(self._timeouts, math.inf, run.delivery, Interrupted)
         has_ended = False
 
@@ -70,6 +70,20 @@ class Interruptions:
             return watch.run(call)
         finally:
             has_ended = True
+
+
+def _call_in_child(call: Callable[[], T], hard_limit: object) -> T:
+    """
+    Let the hard limit end a blocking call too, so that the task's `finally` blocks run before its child is killed.
+    """
+    if not isinstance(hard_limit, ThreadWatch) or threading.current_thread() is not threading.main_thread():
+        return call()
+    previous = signal.signal(signal.SIGWINCH, lambda number, frame: None)  # it has no terminal, so this signal is free
+    hard_limit.wake_signal = signal.SIGWINCH
+    try:
+        return call()
+    finally:
+        signal.signal(signal.SIGWINCH, previous)
 
 
 def holding_soft_limit(send: Callable[[], T], run: TaskRun) -> T:

@@ -29,7 +29,7 @@ from .._database.dialects.urls import BROKER_SCHEME
 from .._tasks.bridge import SEND_OPTIONS, clamped
 from .._tasks.runs import current_task
 from .._tasks.text import not_json, parse
-from .._telemetry.logs import warn
+from .._telemetry.logs import log, warn
 from ..errors import ArgumentError, NotConfigured, OptionError
 from ._control import check_settings, revocation_keys
 from ._library import CeleryLibrary
@@ -50,6 +50,11 @@ FOR_THE_BROKER = (
     "timeout",
 )
 """Arguments of `publish` that say how a message travels. They are not stored."""
+FOR_SQS = {
+    "MessageGroupId": "fair_by= for fairness, or ordered_by= in place of a FIFO queue",
+    "MessageDeduplicationId": "unique=",
+}
+"""Options of a send that only SQS knows, and what replaces them."""
 
 _is_beat = ContextVar("sqlqueue_is_beat", default=False)
 """Beat waits for the database. It would only log a failed send, and skip a nightly task because of a restart."""
@@ -63,6 +68,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         self._library = library
         self._first_priority = first_priority
         self._is_guarding = False
+        self._warned: set[str] = set()
 
     def acquire(self, producer: object = None) -> AbstractContextManager[Producer]:
         """
@@ -86,12 +92,19 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             )
         patience = _patience(properties.get("retry_policy")) if properties.get("retry") else 0.0
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
+        self._warn_of_sqs_options(properties)
         if serializer == "pickle":
             raise not_json(serializer)
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
         form = {"content_type": content_type, "encoding": encoding}
         for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
             self._write(parse(text, str(serializer)), form, headers, properties, queue, patience=patience)
+
+    def _warn_of_sqs_options(self, properties: Mapping[str, Any]) -> None:
+        for name, instead in FOR_SQS.items():
+            if properties.get(name) and name not in self._warned:
+                self._warned.add(name)
+                log.warning("%s has no effect without SQS: send the task with %s", name, instead)
 
     def take_over(self, message: kombu.Message, queue: str) -> None:
         if "task" not in message.headers:

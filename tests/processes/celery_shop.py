@@ -130,6 +130,15 @@ app.task(name="wait")(wait)
 app.task(name="wait_late", acks_late=True, reject_on_worker_lost=True)(wait)
 
 
+@app.task(name="block")
+def block():
+    try:
+        note("waiting", os.getpid())
+        time.sleep(60)
+    finally:
+        note("finally", os.getpid())
+
+
 @app.task(name="sleep")
 def sleep(is_stubborn=False):
     while True:

@@ -131,6 +131,14 @@ def test_the_time_limits_of_the_command_line_apply(shop, flags):
 
 
 @with_control
+def test_a_hard_limit_lets_a_blocked_task_and_its_child_clean_up(shop, host):
+    shop.start()
+    shop.call("about")  # the first task of a child is slow to start
+    assert outcome(shop.send("block", time_limit=1)) is TimeLimitExceeded
+    assert host.notes("finally") == host.notes("worker_process_shutdown") == host.notes("waiting")
+
+
+@with_control
 @pytest.mark.parametrize(("flag", "children"), [("--max-tasks-per-child 2", 2), ("--max-memory-per-child 1000", 4)])
 def test_a_child_is_replaced_at_its_limit(shop, host, flag, children):
     shop.start(f"-c 1 {flag} --pidfile w.pid --logfile w%I.txt")
@@ -169,6 +177,14 @@ def test_a_warm_shutdown_finishes_the_running_task_and_a_cold_one_does_not(shop,
     assert host.notes("worker_shutting_down", 2) == ["Cold", "Warm"]
     shop.go()
     assert (worker.wait(), outcome(late)) == (0, "finished")
+
+
+@with_control
+def test_a_cold_shutdown_lets_the_task_of_a_thread_finish(shop, host):
+    result, worker = shop.send("mark", ("start", 1.5)), shop.start("-P threads")
+    host.notes("ran")
+    worker.stop(signal.SIGQUIT)
+    assert (host.notes("ran"), result.state) == (["start", "end"], "SUCCESS")
 
 
 @with_control
@@ -340,6 +356,12 @@ class TestUnderOurCommand:
         assert ", 1 at once" in worker.log
         assert "without --fork" in worker.log
         shop.work("--concurrency 10").await_log(", 10 at once")
+
+    def test_a_hard_limit_lets_a_blocked_task_clean_up(self, shop, host):
+        shop.work("--concurrency 1")
+        shop.call("about")
+        assert outcome(shop.send("block", time_limit=1)) is TimeLimitExceeded
+        assert host.notes("finally") == host.notes("waiting")
 
     @pytest.mark.parametrize("options", ["", "--processes 1"])
     def test_forked_children_inherit_what_the_init_signals_set_up(self, shop, host, options):

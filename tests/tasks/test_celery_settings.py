@@ -124,6 +124,13 @@ def test_what_has_no_effect_is_warned_about(use, caplog, name):
     assert words in caplog.text
 
 
+@pytest.mark.parametrize(("option", "words"), [("MessageGroupId", "ordered_by="), ("MessageDeduplicationId", "unique=")])
+def test_an_option_of_sqs_is_warned_about_once(app, queue, caplog, option, words):
+    for _ in range(2):
+        app.send_task("any", **{option: "tenant"})
+    assert ([words in message for message in caplog.messages], queue.size("celery")) == ([True], 2)
+
+
 @pytest.mark.parametrize("name", REFUSED)
 def test_what_cannot_work_is_refused(use, name):
     value, words = REFUSED[name]

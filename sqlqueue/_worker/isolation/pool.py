@@ -127,6 +127,8 @@ class ChildPool:
             outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds)
         else:
             outcome = RETURNED
+        if outcome.timed_out and not child.is_killed:  # the handler may have left subprocesses, threads or locks behind
+            self._end_job(held, child)
         if child.is_killed:
             self._end_transaction(held)
         with self._guard:

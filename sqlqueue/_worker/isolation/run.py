@@ -54,8 +54,6 @@ class IsolatedRun:
             return self._judge_death()
         self.is_too_large = finished.is_too_large
         outcome = finished.outcome or DONE
-        if outcome.timed_out:  # the handler may have left subprocesses, threads or locks behind
-            child.kill()
         return outcome if finished.error is None else replace(outcome, error=finished.error.unpack())
 
     def _serve(self) -> Finished | None:

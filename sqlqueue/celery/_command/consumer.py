@@ -91,7 +91,7 @@ class Consumer:
 
     def start(self) -> None:
         hosted = self._hosted
-        self._loop = MainLoop(hosted, self._closed, is_solo=self._setup.pool == "solo")
+        self._loop = MainLoop(hosted, self._closed, pool=self._setup.pool)
         hosted.start(self._hosting())
         self._thread = threading.current_thread()
         if self._template is not None:

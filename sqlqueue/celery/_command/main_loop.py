@@ -24,6 +24,8 @@ __all__ = ["MainLoop", "apply_timer_entry", "raise_if_shut_down"]
 T = TypeVar("T")
 
 POLL_SECONDS = 0.05
+ENDED_BY_COLD_SHUTDOWN = ("prefork", "gevent")
+"""In its other pools Celery cannot end a task, so it lets the task finish."""
 
 
 class MainLoop:
@@ -33,10 +35,10 @@ class MainLoop:
     Celery's signal handlers only set flags in `celery.worker.state`. A further thread passes those on to our worker.
     """
 
-    def __init__(self, hosted: HostedWorker, closed: threading.Event, *, is_solo: bool) -> None:
+    def __init__(self, hosted: HostedWorker, closed: threading.Event, *, pool: str) -> None:
         self._hosted = hosted
         self._closed = closed
-        self._is_solo = is_solo
+        self._pool = pool
         self._calls: stdlib_queue.SimpleQueue[Callable[[], None]] = stdlib_queue.SimpleQueue()
 
     def run(self) -> None:
@@ -56,7 +58,7 @@ class MainLoop:
         """
         Give running tasks some time before a cold shutdown. This runs in a signal handler.
         """
-        if self._is_solo:
+        if self._pool == "solo":
             return
         self._hosted.stop("soft shutdown")  # this thread runs no task, so it holds none of the worker's locks
         safe_say(f"Soft Shutdown: running tasks have {seconds} s to finish")
@@ -98,8 +100,7 @@ class MainLoop:
 
     def _pass_on_flags(self) -> None:
         if _is_set(state.should_terminate):
-            # The process cannot end before a task in Celery's thread has.
-            self._hosted.stop("cold shutdown", abort=not self._is_solo)
+            self._hosted.stop("cold shutdown", abort=self._pool in ENDED_BY_COLD_SHUTDOWN)
         elif _is_set(state.should_stop) or self._closed.is_set():
             self._hosted.stop("warm shutdown")
 
