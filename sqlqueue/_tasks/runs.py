@@ -47,6 +47,8 @@ class TaskRun:
         """The error of such a send, which the library may only log."""
         self.soft_deadline = math.inf
         """When its soft time limit is due, by the monotonic clock. Infinite once a send knows that it was raised."""
+        self.has_ended = False
+        """The library is done with it."""
         _current.set(self)
 
     def made_up_id(self) -> str:
@@ -71,6 +73,7 @@ class TaskRun:
         """
         Raise what the library has decided, if the job is not done.
         """
+        self.has_ended = True
         if self.resent is not None:
             raise self.resent from error
         if is_failure and error is not None:
@@ -79,10 +82,15 @@ class TaskRun:
 
 
 def current_task() -> TaskRun | None:
+    """
+    The run that this code is part of, unless the code has outlived it.
+
+    A run goes on after a shutdown has returned its job. Its retry must not become a second job then.
+    """
     task = _current.get()
-    if task is not None and task.run is current_run() and task.run.held.outcome is None:
-        return task
-    return None
+    if task is None or task.run is not current_run():
+        return None
+    return None if task.has_ended and task.run.held.outcome is not None else task
 
 
 class Shared:

@@ -81,6 +81,30 @@ def test_the_timeout_of_a_stop_returns_the_running_message(start, queue, observe
     go.set()
 
 
+def test_a_message_that_was_returned_is_not_doubled_by_the_retry_of_its_abandoned_run(start, broker, queue):
+    began, go, retried = threading.Event(), threading.Event(), threading.Event()
+
+    class Watch(dramatiq.Middleware):
+        def after_enqueue(self, broker, message, delay):
+            if message.options.get("retries"):
+                retried.set()
+
+    @dramatiq.actor
+    def hold():
+        began.set()
+        go.wait(PATIENCE)
+        raise ConnectionError
+
+    broker.add_middleware(Watch())
+    hold.send()
+    worker = start()
+    assert began.wait(PATIENCE)
+    worker.stop(timeout=10)
+    go.set()
+    assert retried.wait(PATIENCE)
+    assert len(queue.find()) == 1
+
+
 def test_native_jobs_run_too_and_unknown_queues_are_left_alone(start, broker, queue, caplog):
     seen = []
     broker.enqueue(dramatiq.Message("unknown", "theirs", (), {}, {}))
