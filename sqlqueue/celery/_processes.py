@@ -18,6 +18,8 @@ import billiard
 
 from celery import Celery, signals
 
+from .._execution.fragile_code import is_closing_chord
+from .._execution.timeouts import frames_from
 from ._logs import logging_set_up
 from ._requests import WorkerInfo
 
@@ -124,6 +126,8 @@ def _initialize_child(app: Celery, hostname: str) -> None:
 
 
 def _unwind(own_handler: object, number: int, frame: FrameType | None) -> None:
+    if is_closing_chord(frames_from(frame)):
+        return  # the task has ended, and its child is dismissed next
     handler = signal.getsignal(signal.SIGTERM)
     if callable(handler) and handler is not own_handler:
         handler(signal.SIGTERM, frame)

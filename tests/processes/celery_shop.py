@@ -14,7 +14,7 @@ import threading
 import time
 from pathlib import Path
 
-from celery import Celery, bootsteps, signals
+from celery import Celery, bootsteps, chord, signals
 from celery.exceptions import SoftTimeLimitExceeded, WorkerShutdown
 from celery.utils.log import get_task_logger
 
@@ -23,7 +23,7 @@ if "django" in USES:
     os.environ["DJANGO_SETTINGS_MODULE"] = __name__
     DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "django.db"}}
 
-app = Celery("shop", broker=os.environ.get("SHOP_BROKER", "memory://"), backend=f"file://{Path.cwd()}")
+app = Celery("shop", broker=os.environ.get("SHOP_BROKER", "memory://"), backend=os.environ.get("SHOP_BACKEND", f"file://{Path.cwd()}"))
 app.conf.update(json.loads(os.environ.get("SHOP_SETTINGS", "{}")))
 if "SHOP_BROKER" not in os.environ:
     from sqlqueue import Queue
@@ -137,6 +137,17 @@ def block():
         time.sleep(60)
     finally:
         note("finally", os.getpid())
+
+
+@app.task(name="start_chord")
+def start_chord():
+    chord([mark.si("member")], mark.si("body")).delay()
+
+
+@signals.before_task_publish.connect
+def hold_body(body, **arguments):
+    if "body" in body[0]:
+        wait()
 
 
 @app.task(name="sleep")

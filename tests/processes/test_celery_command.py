@@ -5,6 +5,7 @@
 import json
 import os
 import signal
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -251,6 +252,21 @@ def test_a_terminated_task_can_clean_up_and_is_killed_if_it_goes_on(shop, host):
     assert [result.state for result in results] == ["REVOKED"] * 2
     assert [job.reason for job in host.queue.failed.list()] == ["cancelled"] * 2
     assert "lack of memory" not in worker.log
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
+def test_a_member_that_is_terminated_while_it_sends_the_body_of_its_chord_still_sends_it(shop, host, monkeypatch, pool):
+    with Redis(Redis.find() or pytest.skip("redis-server is not installed"), host.folder / "redis") as backend:
+        monkeypatch.setenv("SHOP_BACKEND", backend.url)
+        worker = shop.start(f"-P {pool} -c 2")
+        shop.send("start_chord")
+        host.notes("waiting")
+        host.queue.cancel(host.queue.find(name="mark")[0].id)
+        worker.await_log("is cancelled")
+        time.sleep(0.2)  # for the interruption
+        shop.go()
+        assert host.notes("ran", 4) == ["member", "end", "body", "end"]
+        worker.stop()
 
 
 @needs("worker_soft_shutdown_timeout")  # which came with the hard one

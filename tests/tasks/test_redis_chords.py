@@ -4,8 +4,10 @@ Celery counts a chord's members in Redis, outside the queue's transactions. A de
 
 from __future__ import annotations
 
+import time
+
 import pytest
-from celery import chord
+from celery import chord, signals
 
 from sqlqueue import current_job
 from sqlqueue.celery import attach
@@ -45,6 +47,19 @@ def test_a_member_that_is_stopped_between_its_result_and_its_count_is_counted(ap
         queue.drain(limit=1)
     Clock(queue).advance(3)
     queue.drain().assert_all_done()
+    assert app.backend.get_result(body) == 2
+
+
+def test_a_hard_limit_spares_the_member_that_is_sending_the_body(app, queue):
+    def outlast_limit(**arguments):
+        for _ in range(120):
+            time.sleep(0.01)
+
+    signals.before_task_publish.connect(outlast_limit, sender="total")
+    app.conf.worker_pool = "threads"
+    body, _ = send_chord(app, time_limit=1)
+    queue.drain()
+    signals.before_task_publish.disconnect(outlast_limit, sender="total")
     assert app.backend.get_result(body) == 2
 
 
