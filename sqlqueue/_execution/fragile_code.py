@@ -3,7 +3,7 @@ Recognizes code in which an exception from outside would harm other jobs: it wou
 connection for good, or lose the body of a Celery chord.
 
 Only short stretches count. Where a thread may wait again and again, as for a connection or a driver, it has to be
-interrupted.
+interrupted. A chord is the exception, because its body would be lost and not only late.
 """
 
 from __future__ import annotations
