@@ -46,7 +46,7 @@ class Claim:
         """
         Whether jobs were found that do not run, so that there may be others behind them.
         """
-        return bool(self.screening.removed or self.admitted.parked)
+        return bool(self.screening.removed or self.screening.has_parked or self.admitted.parked)
 
     def take_due(self, search: Search) -> None:
         """

@@ -16,6 +16,7 @@ from .._jobs.registry import Registry
 from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
 from .._waiting.locked_keys import LockedKeys
+from .._waiting.pacer import Pacer
 from .._waiting.snapshots import SnapshotWatch
 from .finding.finder import Finder
 from .job_source import JobSource
@@ -43,10 +44,11 @@ class Consumer:
         self.finder = finder = Finder(database, registry.held_queues, clock)
         self.locked = locked = LockedKeys(database, clock)
         self.watch = watch = SnapshotWatch()
+        self.pacer = pacer = Pacer(registry, clock)
         transition = partial(Transition, tables=database.tables, registry=registry, locked=locked, watch=watch)
-        self.repairs = repairs = Repairs(database, finder, locked, watch)
+        self.repairs = repairs = Repairs(database, finder, locked, watch, pacer)
         self.writer = OutcomeWriter(database, registry, transition, listeners, clock, finder, locked, repairs)
-        self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer)
+        self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer, pacer)
 
 
 def host_name() -> str:

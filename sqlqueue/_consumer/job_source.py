@@ -22,7 +22,9 @@ from .._jobs.delivery import Delivery
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log
+from .._waiting.admission import Flushed
 from .._waiting.locked_keys import LockedKeys
+from .._waiting.pacer import Pacer
 from .claims import Claim
 from .finding.finder import Finder
 from .finding.search import Search
@@ -53,6 +55,7 @@ class JobSource:
     _locked: LockedKeys
     _repairs: Repairs
     _writer: OutcomeWriter
+    _pacer: Pacer
 
     def __post_init__(self) -> None:
         self._tables = self._database.tables
@@ -85,20 +88,25 @@ class JobSource:
         """
         Claim in one transaction. Returns None if nothing is due.
         """
-        if (plan := self._finder.plan(request)) is None:
+        own_rates = self._pacer.for_claim
+        if own_rates:
+            self._pacer.for_claim = set()
+        if (plan := self._finder.plan(request, must_search=bool(own_rates))) is None:
             return None
         claims: list[Claim] = []  # the transaction may be repeated
 
-        def take(connection: sa.Connection) -> tuple[Search, FollowUp]:
+        def take(connection: sa.Connection) -> tuple[Search, FollowUp, Flushed | None]:
+            room = request.limit + request.prefetch
+            woken = self._repairs.ring_in_claim(connection, own_rates, room) if own_rates else None
             transition = self._transition(connection)
             claim = Claim(transition, request, self._clock)
             claims.append(claim)
             search = self._finder.search(connection, plan, claim.screening)
             claim.take_due(search)
-            return search, transition.finish()
+            return search, transition.finish(), woken
 
         try:
-            search, work = self._locked.write(take)
+            search, work, woken = self._locked.write(take)
         except DBAPIError as error:
             if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
                 self._writer.note_lost(claims[-1].admitted.deliveries)
@@ -108,6 +116,8 @@ class JobSource:
             self._finder.note_claim(plan, search, claim.screening, claim.admitted)
             if claim.screening.removed:
                 claim.screening.report(self._listeners)
+            if woken is not None:
+                self._repairs.note_woken(woken)
             self._repairs.follow_up(work)
         except BaseException:
             self._writer.note_lost(claim.admitted.deliveries)

@@ -142,6 +142,8 @@ def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
     if row.deadline is not None:
         delivery.deadline = in_utc(row.deadline)
         delivery.expires = delivery.claimed_at + (delivery.deadline - now).total_seconds()
+    if row.lease_end is None:
+        delivery.woken_for = row.holder
     if row.lease_end is not None:
         delivery.reclaimed_from = row.holder or UNKNOWN_WORKER
         delivery.held_until = in_utc(row.lease_end)

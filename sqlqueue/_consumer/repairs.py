@@ -20,10 +20,11 @@ from .._database.schema import Query, Tables, built_once
 from .._lifecycle.batches import fold_batch
 from .._lifecycle.transition import FollowUp
 from .._telemetry.logs import log
-from .._waiting.admission import Admission
+from .._waiting.admission import Admission, Flushed
 from .._waiting.gate import Key
 from .._waiting.gates import GATES, stalled_keys
 from .._waiting.locked_keys import BATCH, LockedKeys
+from .._waiting.pacer import Pacer
 from .._waiting.snapshots import SnapshotWatch
 from .._workflows.counts import unfolded_batches
 from .finding.finder import Finder
@@ -34,13 +35,14 @@ __all__ = ["Repairs"]
 @dataclass(eq=False)
 class Repairs:
     """
-    Passes turns and slots on, and folds batches, in short transactions of their own.
+    Passes turns and slots on, wakes the waiters of throttles, and folds batches, in short transactions of their own.
     """
 
     _database: QueueDatabase
     _finder: Finder
     _locked: LockedKeys
     _watch: SnapshotWatch
+    _pacer: Pacer
 
     def follow_up(self, work: FollowUp) -> bool:
         """
@@ -48,11 +50,14 @@ class Repairs:
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
+        if work.alarms:
+            self._pacer.note_refusals([alarm.throttle for alarm in work.alarms])
+            self._pacer.update(work.alarms, ())
         has_changed = work.has_woken
         batches = work.batches
         if work.keys:
             with _logging_errors():
-                has_changed |= self._locked.write(partial(self._hand_on, work))
+                has_changed |= self.note_woken(self._locked.write(partial(self._hand_on, work)))
         while batches:
             parents = set()
             for id in sorted(batches, reverse=True):
@@ -63,6 +68,31 @@ class Repairs:
         if has_changed:
             self._finder.invalidate()
         return has_changed
+
+    def ring(self, keys: Collection[str]) -> bool:
+        """
+        Wake the next waiters of the throttles whose alarms have rung. Returns whether there were any.
+        """
+        return self.note_woken(self._locked.write(lambda connection: self._round(connection, keys).flush()))
+
+    def ring_in_claim(self, connection: sa.Connection, keys: Collection[str], room: int) -> Flushed:
+        """
+        `ring` for this worker's own rates, in the transaction of a claim. Call `note_woken` after its commit.
+        """
+        flushed = self._round(connection, keys, room).flush(notifies=False)
+        self._finder.note_unparked(flushed.unparked)
+        return flushed
+
+    def note_woken(self, flushed: Flushed) -> bool:
+        """
+        Learn from a committed transaction. Returns whether it has woken jobs.
+        """
+        if flushed.alarms or flushed.ended_alarms:
+            self._pacer.update(flushed.alarms, flushed.ended_alarms)
+        if flushed.unparked:
+            self._finder.note_unparked(flushed.unparked)
+            self._finder.invalidate()
+        return bool(flushed.unparked)
 
     def find_stalls(self) -> dict[Key, int]:
         """
@@ -100,10 +130,18 @@ class Repairs:
         batches = {key for key in keys if key[0] == BATCH}
         return self.follow_up(FollowUp({id for _, id in batches}, keys - batches, is_repair=True))
 
-    def _hand_on(self, work: FollowUp, connection: sa.Connection) -> bool:
-        admission = Admission(connection, self._database.tables, self._locked, self._watch)
+    def _hand_on(self, work: FollowUp, connection: sa.Connection) -> Flushed:
+        admission = self._admission(connection)
         admission.recheck(work.keys)
-        return bool(admission.flush(is_repair=work.is_repair)[0])
+        return admission.flush(is_repair=work.is_repair)
+
+    def _round(self, connection: sa.Connection, keys: Collection[str], room: int = 0) -> Admission:
+        admission = self._admission(connection)
+        admission.ring(keys, room=room)
+        return admission
+
+    def _admission(self, connection: sa.Connection) -> Admission:
+        return Admission(connection, self._database.tables, self._locked, self._watch, self._pacer)
 
     def _fold(self, id: int, connection: sa.Connection) -> int | None:
         if (BATCH, id) in self._locked.keys:
@@ -117,7 +155,7 @@ class Repairs:
         """
         tables = self._database.tables
         *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
-        found = stalled_keys(connection, tables, self._watch, gates_in_use)
+        found = stalled_keys(connection, tables, self._watch, self._pacer, gates_in_use)
         if has_changes:
             found = found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()}
         return found

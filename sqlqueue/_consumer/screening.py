@@ -71,6 +71,8 @@ class Screening:
         self.has_locked_keys = False
         self.removed = 0
         """How many jobs were failed, discarded or skipped."""
+        self.has_parked = False
+        """Some jobs wait for those that they replace."""
         self._rejected: Rejected = []
         self._discarded: Rejected = []
         self._skipped: list[ClaimedRow] = []
@@ -105,6 +107,9 @@ class Screening:
         if revoked := self._revoked(candidates):
             self._discard(lane, [(job.row, REVOKED) for job in candidates if job.id in revoked], now)
             candidates = [job for job in candidates if job.id not in revoked]
+        if replacements := [job for job in candidates if job.delivery.replaces]:
+            waiting = self._park_replacements(replacements, now)
+            candidates = [job for job in candidates if job.id not in waiting]
         candidates = self._postpone_locked_keys(candidates, now)
         if self._transition.admission.locked_keys:
             candidates = self._postpone_blocked(candidates, now)
@@ -215,6 +220,21 @@ class Screening:
         ]
         staying = self._remove(endings, [row for row, _ in jobs], now)
         self._discarded += [(lane.queue, row, why) for row, why in jobs if row.id not in staying]
+
+    def _park_replacements(self, replacements: Sequence[Candidate], now: datetime) -> set[int]:
+        """
+        Park the jobs that have to wait for those that they replace. Returns their ids.
+
+        That is not left to the last stage, which does not see the followers in chunks and series.
+        """
+        admission = self._transition.admission
+        locked = [job for job in replacements if not admission.may_park_replacement(job.delivery)]
+        self._postpone([job.row for job in locked], now + timedelta(seconds=RECHECK_SECONDS))
+        self.has_locked_keys |= bool(locked)
+        postponed = {job.id for job in locked}
+        parked = admission.park_replacements([job.delivery for job in replacements if job.id not in postponed])
+        self.has_parked |= bool(parked)
+        return parked | postponed
 
     def _postpone_locked_keys(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
         """

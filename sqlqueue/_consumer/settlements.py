@@ -128,7 +128,7 @@ def settle(
     if marked:  # a blocked job stays leased, and its worker may still die
         set_marks(connection, tables, [delivery for delivery in marked if delivery.id in results.blocked], marked=True)
     results.settled |= {settlement.delivery.id for settlement in ours} - results.blocked
-    results.has_woken = _end_leases(connection, tables, staying, worker)
+    results.has_woken = _end_leases(connection, tables, admission, staying, worker)
     results.has_released = any(settlement.outcome.status is not Status.RETURNED for settlement in staying)
     if len(results.settled) < len(group):
         gone = _classify_unsettled(connection, tables, group, results, repeated)
@@ -145,9 +145,13 @@ def settle(
     return results
 
 
-def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Settlement], worker: str) -> bool:
+def _end_leases(
+    connection: sa.Connection, tables: Tables, admission: Admission, staying: Sequence[Settlement], worker: str
+) -> bool:
     """
-    End the leases of jobs that stay in the table. Returns whether some are back at their old positions.
+    End the leases of jobs that stay in the table, unless parking does that.
+
+    Returns whether some are back at their old positions.
     """
     released: list[ReleasedJob] = []
     returned: list[Delivery] = []
@@ -157,6 +161,8 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
     for delivery, outcome, report in staying:
         if outcome.status is Status.RETURNED:
             returned.append(delivery)
+            continue
+        if outcome.throttle is not None and admission.may_park(outcome.throttle):
             continue
         delay = delays.get(delivery.id, outcome.delay)
         if outcome.failure is None:
@@ -183,26 +189,32 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
 
 def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
-    Free the slots of jobs that stay, and park those that found no slot when they started.
+    Free the slots of jobs that stay, and park those that a limit or a throttle has refused when they started.
     """
     for job, outcome, _ in staying:  # a member that has not run has no claim to the turn of its series
         admission.settled(job, stays=job.lead is None or outcome.status is not Status.RETURNED)
     refused = []
+    throttled = []
     for job, outcome, report in staying:
         is_due_at_once = outcome.status in (Status.RELEASED, Status.RETURNED) and not outcome.delay
-        if is_due_at_once and report.blocked_by is not None:
+        if outcome.throttle is not None and admission.may_park(outcome.throttle):
+            throttled.append((job, outcome.throttle))
+        elif is_due_at_once and report.blocked_by is not None:
             refused.append((job, report.blocked_by))
-    admission.park_refused(refused)
+    admission.park_refused(refused, throttled)
 
 
 def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> None:
     """
-    Free the turns and slots of deliveries that have no row any more. Cancelled jobs have kept them until now.
+    Free the turns and slots of deliveries that have no row any more, and wake their replacements.
+
+    Cancelled jobs have held those up until now.
     """
     # The hold of a lead ends with its series.
-    holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id)]
+    holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id) or job.unique]
     end_holds(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
     transition.admission.recheck(key for job in holders for key in keys_of(job))
+    transition.admission.replaced_jobs_ended(job.id for job in holders if job.unique)
 
 
 def _classify_unsettled(

@@ -8,18 +8,18 @@ rolls back with the caller's other writes.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from types import NoneType
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import to_json
+from .._arguments.serialization import from_json, to_json
 from .._database import (
     after,
     before,
     channel_of,
-    database_of,
     json_rows,
     microseconds,
     now,
@@ -32,11 +32,23 @@ from .._database.dialects.postgresql import insert_key
 from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from .._database.versions import has_v3, missing_job_columns
 from .._jobs.job import BoundJob
+from .._jobs.own_headers import REPLACES
 from .._jobs.stored_keys import stored_fair_key, stored_order
 from .._jobs.workflows import STANDALONE, Membership
+from ..errors import ArgumentError
 from .states import is_unstarted
 
-__all__ = ["RowKind", "insert_job", "insert_jobs", "insert_with_key", "lock_replaceable", "replace_job", "row_values"]
+__all__ = [
+    "OldJob",
+    "RowKind",
+    "insert_job",
+    "insert_jobs",
+    "insert_with_key",
+    "lock_replaceable",
+    "read_old_job",
+    "replace_job",
+    "row_values",
+]
 
 MAX_ROWS = 500
 MAX_BYTES = 1024 * 1024
@@ -50,14 +62,16 @@ def insert_job(
     key: str | None = None,
     *,
     membership: Membership = STANDALONE,
+    replaces: tuple[int, ...] = (),
 ) -> int:
     """
     Write one job. Returns its id.
 
     Args:
         wakes: the statement also wakes idle workers of other processes.
+        replaces: the jobs that it has to wait for. Only a job with a key has any.
     """
-    kind, values = row_values(connection, tables, job, key, membership)
+    kind, values = row_values(connection, tables, job, key, membership, replaces=replaces)
     if wakes:
         values["channel"] = channel_of(connection, tables)
         return int(connection.execute(_insert(tables, kind, wakes), values).scalar_one())
@@ -166,7 +180,13 @@ class RowKind(NamedTuple):
 
 
 def row_values(
-    connection: sa.Connection, tables: Tables, job: BoundJob, key: str | None, membership: Membership
+    connection: sa.Connection,
+    tables: Tables,
+    job: BoundJob,
+    key: str | None,
+    membership: Membership,
+    *,
+    replaces: tuple[int, ...] = (),
 ) -> tuple[RowKind, dict[str, Any]]:
     """
     The kind of statement that writes this job, and its parameters.
@@ -190,6 +210,8 @@ def row_values(
     has_extras = membership is not STANDALONE or bool(key or options.headers or options.ordered_by or options.timeout)
     if has_extras:  # most jobs have none, and each parameter takes time
         headers = options.stored_headers
+        if replaces:
+            headers = {**(headers or {}), **REPLACES.entry(replaces)}
         values["headers"] = to_json(headers) if headers else None
         values["unique_key"] = key
         values["ordered_by"] = stored_order(options.ordered_by)
@@ -286,22 +308,47 @@ def insert_with_key(
     return statement.returning(wake_row_of(tables)) if wakes else statement
 
 
-def lock_replaceable(connection: sa.Connection, tables: Tables, id: int) -> Sequence[str | None]:
+class OldJob(NamedTuple):
     """
-    Lock a job for `replace_job`. Returns a list with its order key, or an empty one if it is locked or not replaceable.
-
-    Where rows cannot be locked, nothing is read and the list holds None.
+    What a push has to know about the job that it replaces.
     """
-    if not database_of(connection.dialect).locks_rows:
-        return [None]
-    return connection.scalars(_locking_replaceable(tables), {"waiting": id}).all()
+
+    ordered_by: str | None
+    replaces: tuple[int, ...]
 
 
-def replace_job(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, *, id: int, key: str) -> bool:
+def lock_replaceable(connection: sa.Connection, tables: Tables, id: int) -> OldJob | None:
+    """
+    Lock a job for `replace_job`. Returns None if it is locked or not replaceable.
+    """
+    return _old_job(connection.execute(_locking_replaceable(tables), {"waiting": id}).first())
+
+
+def read_old_job(connection: sa.Connection, tables: Tables, id: int) -> OldJob | None:
+    """
+    Read a job in any state, without a lock. Returns None if the caller's snapshot does not show it.
+    """
+    return _old_job(connection.execute(_reading_old_job(tables), {"waiting": id}).first())
+
+
+def _old_job(row: sa.Row[Any] | None) -> OldJob | None:
+    if row is None:
+        return None
+    headers = {}
+    with suppress(ArgumentError):  # a damaged row
+        headers = from_json(row.headers or "{}")
+    return OldJob(row.ordered_by, REPLACES.read(headers))
+
+
+def replace_job(
+    connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, *, id: int, key: str, old: OldJob
+) -> bool:
     """
     Overwrite the row with this id by a new job. Returns False if the old job is not replaceable.
+
+    The new job waits for the same jobs as the old one.
     """
-    kind, values = row_values(connection, tables, job, key, STANDALONE)
+    kind, values = row_values(connection, tables, job, key, STANDALONE, replaces=old.replaces)
     values |= {"waiting": id, "channel": channel_of(connection, tables)}
     max_delay = job.options.max_delay
     if max_delay is not None:
@@ -319,8 +366,19 @@ def _is_replaceable(tables: Tables) -> sa.ColumnElement[bool]:
 
 
 @built_once
+def _reading_old_job(tables: Tables) -> Query:
+    return _old_columns(tables).where(tables.jobs.c.id == sa.bindparam("waiting"))
+
+
+def _old_columns(tables: Tables) -> Query:
+    jobs = tables.jobs.c
+    # Headers are read only where they are needed, because damaged text can make the read fail.
+    return sa.select(jobs.ordered_by, sa.case((jobs.headers.contains(REPLACES.name), jobs.headers)).label("headers"))
+
+
+@built_once
 def _locking_replaceable(tables: Tables) -> Query:
-    return sa.select(tables.jobs.c.ordered_by).where(_is_replaceable(tables)).with_for_update(skip_locked=True)
+    return _old_columns(tables).where(_is_replaceable(tables)).with_for_update(skip_locked=True)
 
 
 @built_once

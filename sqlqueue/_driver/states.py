@@ -4,7 +4,7 @@ The fence, and the predicates for the states of a job's row. The package's docst
 Three columns have a second meaning. Workers of earlier releases share the tables, so none of this can change.
 
 `reserved_by` names the worker of a leased or abandoned job. Without a lease it says what the job waits for: the key
-of a limit, or a `wait_mark`. It stays after the wait has ended, until the next claim.
+of a limit, the name of a waiting list, or a `wait_mark`. It stays after the wait has ended, until the next claim.
 
 `reserved_token` identifies the claim that holds the lease. It outlasts the lease, which is why the fence also checks
 `reserved_until`. After a release it is unchanged, and after a return it is the `returned_token`: both prove that a
@@ -158,7 +158,7 @@ def leased_by(jobs: sa.FromClause) -> sa.ColumnElement[Any]:
 
 def waits_for(jobs: sa.FromClause) -> sa.ColumnElement[Any]:
     """
-    What a job without a lease waits for: the key of a limit, a `wait_mark`, or NULL.
+    What a job without a lease waits for: the key of a limit, a waiting list, a `wait_mark`, or NULL.
     """
     return jobs.c.reserved_by
 
@@ -204,7 +204,7 @@ def reservation_columns(jobs: sa.FromClause) -> Sequence[sa.ColumnElement[Any]]:
 
 def wait_mark(reason: str) -> str:
     """
-    The `reserved_by` of a job that is suspended or held back, as for a signal or a rate limit.
+    The `reserved_by` of a job that is suspended or held back, as for a signal or a broker.
     """
     return f"{WAIT_PREFIX}{reason}"
 

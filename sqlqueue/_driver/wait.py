@@ -25,7 +25,7 @@ def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None,
     Park jobs that this transaction has locked.
 
     Args:
-        blocked: their ids by the key of the limit that they wait for, or by None if they wait for their turn.
+        blocked: their ids by the limit or the list that they wait for, or by None if they wait for their turn.
     """
     for limit, ids in blocked.items():
         for group in in_groups(sorted(ids)):
@@ -55,7 +55,6 @@ def unpark(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> tup
         if parked := {row.id: row for row in rows if row.is_parked}:
             connection.execute(_unparking(tables, database), {"ids": list(parked)})
             woken |= parked
-    wake_workers(connection, tables, [row.queue for row in woken.values()])
     return woken, skipped
 
 

@@ -161,6 +161,7 @@ class HandlerCall:
         if frees_key:  # innermost, so that a job that does not start keeps its key
             call = _within((free_key_at_start,), call, context, signature, loop)
         if layers:
+            run.layers = layers
             call = partial(self._after_middleware, call)
         return _within(layers, call, context, signature, loop)
 

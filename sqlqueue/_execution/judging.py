@@ -27,6 +27,7 @@ from .._jobs.outcomes import (
     Retry,
     Status,
     Suspended,
+    Throttled,
     cause_of,
     fail_if_too_late,
 )
@@ -241,6 +242,8 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
 def _released(delivery: Delivery, error: BaseException, delay: float) -> Outcome:
     if type(error) is Suspended:  # not too late for its deadline: the wait may end early
         return Outcome(Status.RELEASED, delay, note=str(error), wait=error.wait)
+    if type(error) is Throttled:
+        return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=str(error), throttle=error.throttle))
     return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
 
 

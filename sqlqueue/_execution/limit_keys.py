@@ -1,22 +1,26 @@
 """
-Computes the limits of jobs at their claim, so that blocked ones are parked without going through a slot.
+What a worker can tell about limits without running a job.
+
+It computes the concurrency limits of jobs at their claim, so that blocked ones are parked without going through a slot.
 """
 
 from __future__ import annotations
 
 import contextvars
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 from .._jobs.context import context_of, make_current
 from .._jobs.delivery import Delivery
 from .._jobs.registry import Registry
+from .._jobs.throttles import Throttle
 from .._runs.handler_run import HandlerRun, Host
 from .._runs.held_job import HeldJob
 from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
+from ..middleware.keys import Throttling
 
-__all__ = ["find_limits"]
+__all__ = ["declared_throttles", "find_limits"]
 
 KEY_FUNCTIONS_SECONDS = 0.5  # key functions are the application's, and the claim's transaction is open
 
@@ -42,6 +46,17 @@ def find_limits(
         if (delivery.name, delivery.queue) in layers and clock() < until:
             with suppress(BaseException):  # it is raised again in the run, where it is the job's failure
                 contextvars.copy_context().run(_set_limits, registry, delivery, layers[delivery.name, delivery.queue])
+
+
+def declared_throttles(registry: Registry) -> Iterator[Throttle]:
+    """
+    The rate limits and circuit breakers in the middleware of all jobs. A job may be pushed to any queue.
+    """
+    shared = [layer for layers in (registry.middleware, *registry.queue_middleware.values()) for layer in layers]
+    for job in registry.jobs():
+        for layer in (*shared, *(registry.handler_options(job.name).middleware or ())):
+            if isinstance(layer, Throttling):
+                yield from layer.declared_for(job.name)
 
 
 def _limiting_layers(registry: Registry, name: str, queue: str) -> list[ConcurrencyLimit]:

@@ -126,6 +126,12 @@ class Delivery:
     """Set for the child of a join."""
     clock_offset: float = field(default=0.0, repr=False, compare=False)
     """Seconds that a test's `Clock` has let pass for this job. The dates that it waits for are that much closer."""
+    woken_for: str | None = field(default=None, repr=False, compare=False)
+    """What it was waiting for before this claim."""
+    replaces: tuple[int, ...] = field(default=(), repr=False, compare=False)
+    """The ids of the jobs that had started when its push took their unique key."""
+    is_replaced: bool = field(default=False, repr=False, compare=False)
+    """Its handler's transaction has found that its unique key has gone to another job."""
 
     @property
     def ctid(self) -> str | None:
@@ -146,7 +152,7 @@ class Delivery:
         """
         Whether its end may let other jobs start.
         """
-        return self.is_chained or self.batch is not None or self.is_gated
+        return self.is_chained or self.batch is not None or self.is_gated or self.is_replaced
 
     @property
     def waited(self) -> float:

@@ -42,6 +42,8 @@ class Ending(NamedTuple):
     """Its payload is that of a task. Only known without a delivery."""
     has_steps: bool = False
     lineage: Lineage | None = None
+    replaces: tuple[int, ...] = ()
+    """See `Delivery.replaces`. Only known without a delivery."""
 
     @staticmethod
     def of(job: Delivery, outcome: Outcome, worker: str | None = None, report: RunReport = NO_REPORT) -> Ending:

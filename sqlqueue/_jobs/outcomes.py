@@ -12,6 +12,7 @@ from typing import NamedTuple
 from .backoff import MAX_DURATION, read_delay
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line
+from .throttles import Throttle
 
 __all__ = [
     "DONE",
@@ -28,6 +29,7 @@ __all__ = [
     "Status",
     "Suspended",
     "Suspension",
+    "Throttled",
     "cause_of",
     "fail_if_too_late",
 ]
@@ -73,6 +75,21 @@ class Suspended(Release):
         self.wait = wait
         self.delay = min(max(delay, 0.0), MAX_DURATION)
         self.args = (f"suspended for a {wait.kind}",)  # not its name, which may hold an argument
+
+
+class Throttled(Release):
+    """
+    Ends a run that a rate limit or a circuit breaker has refused, which parks the job. For middleware it is a release.
+
+    Args:
+        delay: the job cannot start sooner.
+    """
+
+    def __init__(self, throttle: Throttle, delay: float) -> None:
+        super().__init__()
+        self.throttle = throttle
+        self.delay = min(max(delay, 0.0), MAX_DURATION)
+        self.args = (f"waits for its {throttle.label}",)
 
 
 class Retry(Exception):
@@ -182,6 +199,8 @@ class Outcome:
     """The run could not connect to the database."""
     rewrite: Rewrite | None = field(default=None, repr=False)
     wait: Suspension | None = field(default=None, repr=False)
+    throttle: Throttle | None = field(default=None, repr=False)
+    """What a released job is parked for."""
 
 
 DONE = Outcome(Status.DONE)

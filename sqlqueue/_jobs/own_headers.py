@@ -18,6 +18,7 @@ __all__ = [
     "CLOCK_OFFSET",
     "FAILURE_OF",
     "FINDINGS",
+    "REPLACES",
     "STEPS",
     "TIMEOUT",
     "take_own_headers",
@@ -44,6 +45,10 @@ def _id(text: str) -> int | None:
     return int(text) if text.isdecimal() and len(text) < 20 else None
 
 
+def _ids(text: str) -> tuple[int, ...]:
+    return tuple(map(int, text.split())) if re.fullmatch(r"[0-9]{1,18}( [0-9]{1,18}){0,9}", text) else ()
+
+
 def _seconds(text: str) -> float:
     return float(text) if re.fullmatch(r"[0-9]{1,10}(\.[0-9]+)?", text) else 0.0
 
@@ -63,7 +68,10 @@ CHILD = OwnHeader[Lineage | None](
     "sqlqueue-child", lambda child: " ".join((str(child.number), *child.order_keys)) if child else "", _lineage
 )
 CLOCK_OFFSET = OwnHeader("sqlqueue-clock-offset", "{:.6f}".format, _seconds)
-HIDDEN = frozenset(header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD, CLOCK_OFFSET))
+REPLACES = OwnHeader[tuple[int, ...]]("sqlqueue-replaces", lambda ids: " ".join(map(str, ids)), _ids)
+HIDDEN = frozenset(
+    header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD, CLOCK_OFFSET, REPLACES)
+)
 """Handlers, listeners and reports do not see these. They do see `CHECKPOINT`, as in release 0.3."""
 
 
@@ -84,5 +92,7 @@ def take_own_headers(delivery: Delivery) -> None:
         delivery.findings = delivery.stored_findings = FINDINGS.read(headers)
         delivery.has_steps = STEPS.read(headers)
         delivery.lineage = CHILD.read(headers)
+        if REPLACES.name in headers:
+            delivery.replaces = REPLACES.read(headers)
         if CLOCK_OFFSET.name in headers:
             delivery.clock_offset = CLOCK_OFFSET.read(headers)

@@ -19,7 +19,7 @@ from .._driver.states import is_unstarted, reservation_columns
 from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import Status
-from .._jobs.own_headers import CHILD, STEPS
+from .._jobs.own_headers import CHILD, REPLACES, STEPS
 from .._runs.held_job import CANCELLED
 from .._steps.children import open_joins
 from .._waiting.holds import start_hold
@@ -62,6 +62,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
         is_task=type(row.payload) is str and row.payload.startswith(PREFIX),
         has_steps=STEPS.read(headers),
         lineage=CHILD.read(headers),
+        replaces=REPLACES.read(headers) if REPLACES.name in headers else (),
     )
 
 
@@ -130,6 +131,6 @@ def reading(tables: Tables) -> Query:
     columns = jobs.c["id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key"]
     beginning = sa.func.substr(jobs.c.payload, sa.literal_column("1"), sa.literal_column(str(len(PREFIX))))
     # Headers are read only where they are needed, because damaged text can make the read fail.
-    is_linked = has_steps(jobs) | jobs.c.headers.contains(CHILD.name)
+    is_linked = has_steps(jobs) | jobs.c.headers.contains(CHILD.name) | jobs.c.headers.contains(REPLACES.name)
     headers = sa.case((is_linked, jobs.c.headers))
     return sa.select(*columns, *reservation_columns(jobs), beginning.label("payload"), headers.label("headers"))

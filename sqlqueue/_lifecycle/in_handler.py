@@ -4,7 +4,7 @@ Completing jobs in the transaction of their handler. It runs on the application'
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from contextlib import nullcontext
 
 import sqlalchemy as sa
@@ -37,8 +37,8 @@ def needs_lock(connection: sa.Connection) -> bool:
 
 def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, jobs: Sequence[HeldJob]) -> None:
     """
-    Remove done jobs. Their worker hands on turns and slots after the commit: an old snapshot would not show who is
-    next.
+    Remove done jobs. Their worker hands on turns and slots and wakes replacements after the commit: an old snapshot
+    would not show who is next.
 
     Raises:
         StaleDelivery: a delivery no longer holds its job. The caller has to roll back.
@@ -53,7 +53,11 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
             delete_row(connection, tables, first, ctid)
         else:
             endings = [Ending.of(job.delivery, DONE, report=job.report) for job in jobs]
-            _InHandler(connection, tables, registry, ctid).remove(endings)
+            transition = _InHandler(connection, tables, registry, ctid)
+            transition.remove(endings)
+            for job in jobs:
+                if job.delivery.id in transition.replaced:
+                    job.note(is_replaced=True)
 
 
 class _InHandler(Transition):
@@ -61,10 +65,14 @@ class _InHandler(Transition):
     A transition whose rows are not locked beforehand. Their DELETE is fenced instead, and a rollback undoes the rest.
     """
 
+    replaced: Set[int] = frozenset()
+    """The jobs whose unique keys have gone to others."""
+
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         keys = {job.id: read_unique_key(self.connection, self.tables, job, self.ctid) for job in _deliveries(endings)}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
-            free_key_waiting(self.connection, self.tables, key, id)
+            if not free_key_waiting(self.connection, self.tables, key, id):
+                self.replaced |= {id}
         return FreedKeys()
 
     def _delete(self, endings: Sequence[Ending]) -> None:

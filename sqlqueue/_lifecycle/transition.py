@@ -5,7 +5,7 @@ The one way out of the jobs table.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,10 +25,11 @@ from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
 from .._steps.children import record_children
 from .._steps.records import delete_steps
-from .._unique.freeing import FreedKeys, free_keys
+from .._unique.freeing import FreedKeys, free_keys, return_keys
 from .._waiting.admission import Admission
 from .._waiting.gate import Key, gated
 from .._waiting.locked_keys import LockedKeys
+from .._waiting.pacer import Alarm
 from .._waiting.snapshots import SnapshotWatch
 from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
@@ -49,13 +50,15 @@ class FollowUp:
 
     batches: set[int] = field(default_factory=set)
     """The batches to fold."""
-    keys: set[Key] = field(default_factory=set)
+    keys: Set[Key] = frozenset()
     """The keys whose next job was locked by another transaction."""
     has_woken: bool = False
     """Some jobs are back at their old positions in the queue, or are new in a lane that may not be known."""
     is_repair: bool = False
     unparked: Sequence[sa.Row[Any]] = ()
     """The `queue`, `priority` and `due_at` of each unparked job."""
+    alarms: Collection[Alarm] = ()
+    """For the throttles that have parked jobs."""
 
 
 def needs_row(registry: Registry, delivery: Delivery) -> bool:
@@ -99,8 +102,8 @@ class Transition:
         Remove jobs that this transaction has locked.
 
         This frees their unique keys, records them as failed or finished, writes the next links of their chains, their
-        `on_failure` jobs and their notices, counts them in their batches and joins, deletes their steps, and hands on
-        their turns and slots.
+        `on_failure` jobs and their notices, counts them in their batches and joins, deletes their steps, hands on
+        their turns and slots, and wakes their replacements.
 
         Returns:
             The ids of the jobs that have to stay, because an open transaction has locked their unique key.
@@ -129,6 +132,10 @@ class Transition:
             with_steps = [ending.id for ending in leaving if ending.has_steps and ending.status is not Status.FAILED]
             delete_steps(self.connection, self.tables, with_steps)
             self._account_for(leaving, links)
+            if keys.replaced:
+                self.admission.replaced_jobs_ended(keys.replaced)
+            if replaced := {id for ending in leaving for id in ending.replaces}:
+                return_keys(self.connection, self.tables, replaced)
         return staying
 
     def complete(self, deliveries: Sequence[Delivery]) -> set[int]:
@@ -152,12 +159,14 @@ class Transition:
         Hand on the turn and the slots of a job that its handler's transaction has deleted, and note its batch.
         """
         self.admission.settled(delivery, stays=False)
+        if delivery.is_replaced:
+            self.admission.replaced_jobs_ended([delivery.id])
         if delivery.batch is not None:
             self._batches.add(delivery.batch)
 
     def finish(self) -> FollowUp:
-        woken, keys = self.admission.flush()
-        return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken)
+        woken, keys, alarms, _ = self.admission.flush()
+        return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken, alarms=alarms)
 
     def _record_failures(self, failed: Sequence[Ending], keys: FreedKeys) -> None:
         errors = {}

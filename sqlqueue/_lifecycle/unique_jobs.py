@@ -5,17 +5,27 @@ Inserts a job together with its unique key, or finds or replaces the job that ho
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 import sqlalchemy as sa
 
 from .._database import channel_of, database_of
 from .._database.schema import Tables, built_once
-from .._driver.insert import RowKind, insert_job, insert_with_key, lock_replaceable, replace_job, row_values
+from .._driver.insert import (
+    OldJob,
+    RowKind,
+    insert_job,
+    insert_with_key,
+    lock_replaceable,
+    read_old_job,
+    replace_job,
+    row_values,
+)
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.stored_keys import Spellings, stored_order
 from .._jobs.workflows import STANDALONE, Membership
 from .._unique.taking import (
+    UNTIL_STARTED,
     KeyOwner,
     KeyPolicy,
     find_owner,
@@ -33,6 +43,7 @@ __all__ = ["choose_keys", "insert_unique_job"]
 
 UNUSED = KeyPolicy(kept_for=-86_400 * 10**6)
 """For a spelling that was only locked. It has expired, so it is free, and workers delete it."""
+MAX_REPLACED = 5
 
 
 def insert_unique_job(
@@ -132,32 +143,41 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     """
     assert owner.job_id is not None
     policy = KeyPolicy.of(job.options)
-    old_order_keys = _lock_waiting(connection, tables, owner.job_id, owner.key) if owner.waiting else []
-    if old_order_keys and replace_job(connection, tables, job, wakes, id=owner.job_id, key=owner.key):
+    old = _lock_waiting(connection, tables, owner.job_id, owner.key) if owner.waiting else None
+    if old is not None and replace_job(connection, tables, job, wakes, id=owner.job_id, key=owner.key, old=old):
         if owner.mark != policy.mark:
             transfer_key(connection, tables, owner, owner.job_id, policy)
         order_key = stored_order(job.options.ordered_by)
-        if order_key is not None and order_key not in old_order_keys:
+        if order_key is not None and order_key != old.ordered_by:
             note_moved(connection, tables, owner.job_id, order_key)
         return Pushed(owner.job_id, created=False)
-    id = insert_job(connection, tables, job, wakes, owner.key)
+    id = insert_job(connection, tables, job, wakes, owner.key, replaces=_jobs_to_wait_for(connection, tables, owner))
     transfer_key(connection, tables, owner, id, policy)
     return Pushed(id, created=True)
 
 
-def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> Sequence[str | None]:
+def _jobs_to_wait_for(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> tuple[int, ...]:
     """
-    Lock a job if it still waits.
+    The owner of a key, and the jobs that it may have to wait for itself. It could be deleted before those have ended.
+    """
+    if owner.job_id is None or owner.mark == UNTIL_STARTED:  # such a job may run beside the next one
+        return ()
+    old = read_old_job(connection, tables, owner.job_id)
+    return (owner.job_id, *(old.replaces if old else ()))[:MAX_REPLACED]
 
-    A job whose lease has ended does not wait: its worker may yet complete it. Returns nothing if it does not wait,
-    otherwise its order key, as far as that was read.
+
+def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> OldJob | None:
+    """
+    Lock a job if it still waits, or else return None.
+
+    A job whose lease has ended does not wait: its worker may yet complete it.
 
     An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the
     running job locked, and its lease could not be renewed before the caller commits. That is also why only jobs are
     locked that were seen waiting.
     """
     if was_claimed_meanwhile(connection, tables, tables.jobs.c.id == id, tables.jobs.c.unique_key == key):
-        return []
+        return None
     return lock_replaceable(connection, tables, id)
 
 

@@ -14,6 +14,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.findings import Fault
 from .._jobs.outcomes import Outcome
 from .._jobs.signature import Signature
+from .._jobs.throttles import Throttle
 from .collaborators import BlockingCaller, EnqueueSessions, OtherLoop, RunTransaction, StepSource, TimeoutWatch
 from .held_job import HeldJob
 
@@ -111,6 +112,10 @@ class HandlerRun:
     """An error may quote a `Sensitive` argument of the job or of a step."""
     has_secret_step: bool = False
     """The run became sensitive only at a step."""
+    layers: Sequence[object] = ()
+    """Its middleware, the outermost first."""
+    permits: Mapping[object, Throttle] | None = None
+    """By middleware, the rate limits that have let it pass."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     fault: Fault | None = None

@@ -132,7 +132,7 @@ class HeldJob:
         """
         report = self.report._replace(**changes)
         self.report = report
-        if report.attempt or report.freed_key or report.limits or report.ctid:
+        if report.attempt or report.freed_key or report.limits or report.ctid or report.is_replaced:
             self.delivery = report.applied_to(self.delivery)
 
     def learn(self, **findings: Any) -> None:

@@ -31,6 +31,8 @@ class RunReport(NamedTuple):
     """The row's ctid after a checkpoint."""
     has_steps: bool = False
     """It has stored a step. `attempt` is set then too."""
+    is_replaced: bool = False
+    """The handler's transaction has found that the unique key has gone to another job."""
 
     # For a job that stays in the table.
     blocked_by: Limit | None = None
@@ -63,7 +65,15 @@ class RunReport(NamedTuple):
         ctid = self.ctid or delivery.ctid
         unique = delivery.unique and not self.freed_key
         has_steps = delivery.has_steps or self.has_steps
-        return replace(delivery, attempt=attempt, unique=unique, limits=limits, place=ctid, has_steps=has_steps)
+        return replace(
+            delivery,
+            attempt=attempt,
+            unique=unique,
+            limits=limits,
+            place=ctid,
+            has_steps=has_steps,
+            is_replaced=self.is_replaced,
+        )
 
 
 NO_REPORT = RunReport()

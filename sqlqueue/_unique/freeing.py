@@ -26,6 +26,7 @@ __all__ = [
     "free_key_waiting",
     "free_keys",
     "free_keys_at_start",
+    "return_keys",
     "start",
 ]
 
@@ -45,6 +46,8 @@ class FreedKeys(NamedTuple):
     """Their keys are locked elsewhere, and were not freed."""
     until_started: Set[int] = frozenset()
     """They would have freed their keys at their start."""
+    replaced: Set[int] = frozenset()
+    """Their keys have gone to other jobs."""
 
 
 def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> FreedKeys:
@@ -63,23 +66,41 @@ def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> 
     locked = set(connection.scalars(_keys_present(tables, database), {"ids": missing})) if missing else set()
     ours = [row for row in held if names.get(row.job_id) == row.key]
     _end_keys(connection, tables, ours)
+    owners = {row.key: row.job_id for row in held}
     return FreedKeys(
         locked={id for id, name in names.items() if name in locked},
         until_started={row.job_id for row in ours if row.owner == UNTIL_STARTED},
+        replaced={id for id, name in names.items() if owners.get(name, id) != id},
     )
 
 
-def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: int) -> None:
+def return_keys(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> None:
     """
-    Free a key in a handler's transaction, which cannot try again later.
+    The replacements of these jobs are gone without having run. Give each key that is free back to the last of them.
+
+    Otherwise the next push would not find the job that it has to wait for.
+    """
+    database = database_of(connection.dialect)
+    query = _key_names(tables, database)
+    rows = [row for group in in_groups(sorted(ids)) for row in connection.execute(query, {"ids": group})]
+    owners = {row.unique_key: row.id for row in sorted(rows, key=lambda row: row.id)}
+    for key, id in sorted(owners.items()):
+        if connection.execute(_keys_present(tables, database), {"ids": [key]}).first() is None:
+            database.insert_if_absent(connection, tables.keys, {"key": key, "job_id": id})
+
+
+def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: int) -> bool:
+    """
+    Free a key in a handler's transaction, which cannot try again later. Returns False if the job no longer holds it.
 
     Waits for open transactions that have pushed a duplicate.
     """
     keys = tables.keys.c
     plan = database_of(connection.dialect).plan_comment()
     ours = (keys.key == key, keys.job_id == id)
-    if not connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
-        connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan))
+    if connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
+        return True
+    return connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan)).rowcount > 0
 
 
 def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:

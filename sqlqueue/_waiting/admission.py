@@ -4,23 +4,44 @@ Decides which claimed jobs may run, parks the others, and brings back those for 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence, Set
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple, cast
 
 import sqlalchemy as sa
 
+from .._database import wake_workers
 from .._database.schema import Tables
 from .._driver.wait import mark_abandoned, park, unpark
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
+from .._jobs.throttles import Throttle
 from .gate import Gate, Key, keys_of
 from .gates import GATES
 from .locked_keys import LockedKeys
+from .pacer import Alarm, Pacer
+from .replacements import REPLACED
 from .snapshots import SnapshotWatch
+from .throttles import Throttles
 
-__all__ = ["Admission"]
+__all__ = ["Admission", "Flushed"]
+
+
+class Flushed(NamedTuple):
+    """
+    What the gates leave to do after the commit.
+    """
+
+    unparked: Sequence[sa.Row[Any]] = ()
+    """The `queue`, `priority` and `due_at` of each unparked job."""
+    keys: Set[Key] = frozenset()
+    """The keys whose next job is locked by another transaction."""
+    alarms: Collection[Alarm] = ()
+    ended_alarms: Collection[Alarm] = ()
+
+
+NOTHING = Flushed()
 
 
 class Admission:
@@ -34,6 +55,7 @@ class Admission:
         locked: pass it if the transaction runs in `locked.write`. Then locked keys are not handed on, and the caller
             has to leave out their jobs.
         watch: the worker's watch for old snapshots. Without it, keys that are in the journal return to their rows.
+        pacer: the worker's alarms. Without it, no waiter of a throttle is woken.
     """
 
     def __init__(
@@ -42,6 +64,7 @@ class Admission:
         tables: Tables,
         locked: LockedKeys | None = None,
         watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
     ) -> None:
         self.locked_keys: frozenset[Key] = frozenset() if locked is None else locked.keys
         """The keys that another transaction holds."""
@@ -49,6 +72,7 @@ class Admission:
         self._tables = tables
         self._locked = locked
         self._watch = watch
+        self._pacer = pacer
         self._gates: dict[str, Gate] = {}
         """The gates that the transaction has needed so far, by kind."""
         self._left: set[Key] = set()
@@ -59,8 +83,12 @@ class Admission:
 
     def _gate(self, kind: str) -> Gate:
         if kind not in self._gates:
-            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch)
+            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch, self._pacer)
         return self._gates[kind]
+
+    @property
+    def _throttles(self) -> Throttles:
+        return cast(Throttles, self._gate(Throttles.kind))
 
     def settled(self, delivery: Delivery, *, stays: bool) -> None:
         """
@@ -76,6 +104,22 @@ class Admission:
         """
         self.recheck([(kind, key) for kind in GATES for key in self._gate(kind).remove(ending)])
 
+    def replaced_jobs_ended(self, ids: Iterable[int]) -> None:
+        """
+        These jobs have ended, and their unique keys may have gone to other jobs that wait for that.
+        """
+        self.recheck([(REPLACED, str(id)) for id in ids])
+
+    def ring(self, keys: Iterable[str], *, room: int = 0) -> None:
+        """
+        The alarms of these throttles have rung.
+
+        Args:
+            room: how many jobs the worker can take for each of its own rates.
+        """
+        self._throttles.ring(room)
+        self.recheck([(Throttles.kind, key) for key in keys])
+
     def retried(self, row: sa.Row[Any]) -> None:
         """
         A failed job has come back into the table under its old id.
@@ -90,17 +134,20 @@ class Admission:
             self._rows_exist = False
             self._left.add(key)
 
-    def lock(self, claimed: Sequence[Delivery] = ()) -> None:
+    def lock(self, claimed: Sequence[Delivery] = (), *, only: str | None = None) -> None:
         """
-        Lock the keys of these jobs, and all keys that were left since the last call.
+        Lock the keys of these jobs, and all keys that were left since the last call, or `only` those of one kind.
         """
-        left = self._left - self.locked_keys
-        self._left = set()
+        later = {key for key in self._left if key[0] != only} if only else set()
+        left = self._left - later - self.locked_keys
+        self._left = later
         all_keys = left.union(*map(keys_of, claimed))
         if not all_keys:
             return
+        kinds = dict(all_keys)
         for kind in GATES:
-            if keys := {key for other, key in all_keys if other == kind}:
+            if kind in kinds:
+                keys = {key for other, key in all_keys if other == kind}
                 own = {key for other, key in left if other == kind}
                 with nullcontext() if self._locked is None else self._locked.locking(self._connection, kind, keys):
                     self._gate(kind).lock(claimed, own, settled=self._settled, exist=self._rows_exist and not claimed)
@@ -116,15 +163,40 @@ class Admission:
                 return True
         return False
 
-    def park_refused(self, refused: Iterable[tuple[Delivery, Limit]]) -> None:
+    def may_park_replacement(self, delivery: Delivery) -> bool:
+        return self.locked_keys.isdisjoint((REPLACED, str(id)) for id in delivery.replaces)
+
+    def park_replacements(self, claimed: Sequence[Delivery]) -> set[int]:
         """
-        Park jobs that found these limits full when they started, if they still are.
+        Park those of the jobs that have to wait for a job that they replace. Returns their ids.
         """
-        waiting = [replace(delivery, ordered_by=None, limits=(limit,)) for delivery, limit in refused]
-        if waiting := [job for job in waiting if self.locked_keys.isdisjoint(keys_of(job))]:
+        self.replaced_jobs_ended({id for job in claimed for id in job.replaces})
+        self.lock(only=REPLACED)
+        parked = [job for job in claimed if self._gate(REPLACED).blocks(job)]
+        self._abandoned += [job.id for job in parked if job.reclaimed_from is not None]
+        return {job.id for job in parked}
+
+    def may_park(self, throttle: Throttle) -> bool:
+        return (Throttles.kind, throttle.key) not in self.locked_keys
+
+    def park_refused(
+        self, by_limits: Iterable[tuple[Delivery, Limit]], by_throttles: Sequence[tuple[Delivery, Throttle]]
+    ) -> None:
+        """
+        Park jobs that were refused when they started. Those of limits are parked only if these are still full.
+
+        Args:
+            by_throttles: jobs that still have their leases. Check `may_park` first.
+        """
+        waiting = [replace(delivery, ordered_by=None, limits=(limit,)) for delivery, limit in by_limits]
+        waiting = [job for job in waiting if self.locked_keys.isdisjoint(keys_of(job))]
+        if waiting or by_throttles:
+            self.recheck({(Throttles.kind, throttle.key) for _, throttle in by_throttles})
             self.lock(waiting)
         for delivery in waiting:
             self.park_if_blocked(delivery)
+        for delivery, throttle in by_throttles:
+            self._throttles.park(delivery, throttle)
 
     def park_backlog(self) -> int:
         """
@@ -156,21 +228,28 @@ class Admission:
     def leased(self, ids: Iterable[int]) -> None:
         self._leased.update(ids)
 
-    def flush(self, *, is_repair: bool = False) -> tuple[list[sa.Row[Any]], set[Key]]:
+    def flush(self, *, is_repair: bool = False, notifies: bool = True) -> Flushed:
         """
-        Write everything. Returns the jobs that were unparked, and the keys whose next job is locked by another
-        transaction.
+        Write everything.
+
+        Args:
+            notifies: wake other workers for the jobs that are unparked.
         """
         self.lock()
         gates = self._gates.values()
         if not gates:
-            return [], set()
+            return NOTHING
         successors = [
             (id, (gate.kind, key)) for gate in gates for id, key in gate.successors(is_repair=is_repair).items()
         ]
         woken, skipped = unpark(self._connection, self._tables, {id for id, _ in successors})
+        if woken and notifies:
+            wake_workers(self._connection, self._tables, [row.queue for row in woken.values()])
         park(self._connection, self._tables, {name: ids for gate in gates for name, ids in gate.blocked.items()})
         mark_abandoned(self._connection, self._tables, self._abandoned)
         for gate in gates:
             gate.flush(woken.keys() | self._leased)
-        return list(woken.values()), {key for id, key in successors if id in skipped}
+        flushed = Flushed(list(woken.values()), {key for id, key in successors if id in skipped})
+        if Throttles.kind not in self._gates:
+            return flushed
+        return flushed._replace(alarms=self._throttles.alarms.values(), ended_alarms=self._throttles.ended_alarms)

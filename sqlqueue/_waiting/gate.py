@@ -1,5 +1,5 @@
 """
-The protocol of everything that makes a job wait for other jobs.
+The protocol of everything that parks a job.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from .._database.schema import Query, Tables
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .journal import Journal
+from .pacer import Pacer
 from .snapshots import SnapshotWatch
 
 __all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
@@ -68,20 +69,24 @@ class Gate(ABC):
 
     kind: ClassVar[str]
 
-    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+    ) -> None:
         self.blocked: defaultdict[str | None, list[int]] = defaultdict(list)
-        """The ids of the jobs to park, by the key of the limit that they wait for, or by None."""
+        """The ids of the jobs to park, by the limit or the list that they wait for, or by None."""
         self._connection = connection
         self._tables = tables
         self._database = database_of(connection.dialect)
         self._watch = watch or SnapshotWatch()
+        self._pacer = pacer
         self._journal = Journal(connection, tables, self.kind)
 
-    @abstractmethod
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
         """
-        A run has ended, and its job stays in the table or not. Returns the keys that may have room now.
+        A run that held keys of this kind has ended, and its job stays in the table or not. Returns the keys that may
+        have room now.
         """
+        return ()
 
     @abstractmethod
     def remove(self, ending: Ending) -> Iterable[str]:
@@ -107,11 +112,11 @@ class Gate(ABC):
             exist: the keys' rows are expected to be there.
         """
 
-    @abstractmethod
     def blocks(self, delivery: Delivery) -> bool:
         """
         Whether a claimed job with a key of this kind has to wait. Then it is added to `blocked`.
         """
+        return False
 
     def admit(self, delivery: Delivery) -> None:  # noqa: B027 (a gate may have nothing to write)
         """

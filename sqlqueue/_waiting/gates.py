@@ -14,26 +14,30 @@ from .._driver.states import WAIT_PREFIX
 from .._jobs.delivery import Delivery
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
-from .limit_rows import PREFIXES
+from .limit_rows import BEHIND, PREFIXES
 from .limits import Limits
+from .pacer import Pacer
+from .replacements import Replacements
 from .snapshots import SnapshotWatch
+from .throttles import Throttles
 from .turns import Turns
 
 __all__ = ["GATES", "WAIT_MARKS", "find_blockers", "rivals_of", "stalled_keys"]
 
-GATES: dict[str, type[Gate]] = {Turns.kind: Turns, Limits.kind: Limits}
+GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacements, Turns, Limits)}
 """In the order in which they are locked."""
-WAIT_MARKS = (*PREFIXES, WAIT_PREFIX)
+WAIT_MARKS = (*PREFIXES, BEHIND, WAIT_PREFIX)
 """The prefixes that tell what a job waits for from the name of a worker. Both are stored in one column."""
 
 
 def stalled_keys(
-    connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]
+    connection: sa.Connection, tables: Tables, watch: SnapshotWatch, pacer: Pacer, in_use: Sequence[bool]
 ) -> dict[Key, int]:
     """
     The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
     """
-    gates = [gate(connection, tables, watch) for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
+    used = [gate for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
+    gates = [gate(connection, tables, watch, pacer) for gate in used]
     holds = current_holds(connection, tables) if gates else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
 

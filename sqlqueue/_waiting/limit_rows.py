@@ -23,6 +23,7 @@ from .._driver.states import fence
 from .journal import lease_runs
 
 __all__ = [
+    "BEHIND",
     "HAS_WAITING",
     "LOCK",
     "PREFIXES",
@@ -39,6 +40,8 @@ HAS_WAITING = "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
 PREFIXES = ("limit:", "overlap:")
+BEHIND = "behind:"
+"""The prefix of rows that only look like those of a limit. See `waiting_lists.py`."""
 
 
 def is_limit(awaited: object) -> TypeGuard[str]:

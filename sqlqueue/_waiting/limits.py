@@ -23,9 +23,10 @@ from .._jobs.endings import Ending
 from .gate import LIMIT, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
-from .limit_rows import HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
+from .limit_rows import BEHIND, HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
+from .pacer import Pacer
 from .snapshots import SnapshotWatch
-from .waiters import rank_of, read_waiters, rival_queries, waiter_key, waiter_prefix, waiters_in_turn
+from .waiters import first_waiters, rank_of, read_waiters, rival_queries, waiter_key, waiter_prefix, waiters_in_turn
 
 __all__ = ["Limits"]
 
@@ -56,8 +57,10 @@ class Limits(Gate):
 
     kind = LIMIT
 
-    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
-        super().__init__(connection, tables, watch)
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+    ) -> None:
+        super().__init__(connection, tables, watch, pacer)
         self._usage: dict[str, _Usage] = {}
         self._obsolete: set[str] = set()
         """Rows to delete."""
@@ -202,26 +205,16 @@ class Limits(Gate):
         ended = self._had_turn.get(key)
         if ended is None or any(self._offered[id] != waiter_key(key, ended.priority, id) for id in ids):
             return ids
-        ids = waiters_in_turn(self._connection, self._tables, key, ended, ids)
+        lane = ended.queue, ended.priority
+        ids, _ = waiters_in_turn(self._connection, self._tables, key, ids, lane=lane, had_turn=ended.fair_key)
         self._offered.update({id: waiter_key(key, ended.priority, id) for id in ids})
         return ids
 
     def _first_waiters(self, key: str, count: int, floor: int) -> list[int]:
-        ids: list[int] = []
-        page = count
-        after = None
-        while True:
-            rows = read_waiters(self._connection, self._tables, key, page, floor=floor, after=after)
-            for row in rows:
-                if row.key != waiter_key(row.waits_for, row.priority, row.job_id):
-                    self._obsolete.add(row.key)
-                elif len(ids) < count:
-                    ids.append(row.job_id)
-                    self._offered[row.job_id] = row.key
-            if len(ids) == count or len(rows) < page:
-                return ids
-            page = min(4 * page, MAX_IDS_PER_STATEMENT)
-            after = rows[-1].key
+        rows, stale = first_waiters(self._connection, self._tables, key, count, floor=floor)
+        self._obsolete.update(stale)
+        self._offered |= {row.job_id: row.key for row in rows}
+        return [row.job_id for row in rows]
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
@@ -287,7 +280,7 @@ class Limits(Gate):
         The lock rows, found through the index: no other key expires as late.
         """
         keys = tables.keys.c
-        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}")
+        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}"), keys.key.not_like(f"{BEHIND}%")
         return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(*is_lock)
 
     @staticmethod

@@ -42,6 +42,7 @@ from .gate import TURN, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
 from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
+from .pacer import Pacer
 from .snapshots import SnapshotWatch
 
 __all__ = ["Turns", "note_moved"]
@@ -88,8 +89,10 @@ class Turns(Gate):
 
     kind = TURN
 
-    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
-        super().__init__(connection, tables, watch)
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+    ) -> None:
+        super().__init__(connection, tables, watch, pacer)
         self._turns: dict[str, _Turn] = {}
         self._present: dict[int, str] = {}
         """The keys of claimed and retried jobs, by id. Such an id may lie below the floor."""

@@ -1,5 +1,5 @@
 """
-The jobs that are parked for a limit, and which of them are next: by priority, then by id.
+The jobs that are parked for a limit or in a waiting list, and which of them are next: by priority, then by id.
 
 Fair keys take turns at a limit that they share. Nothing is stored for that: a slot goes to the key after the one that
 has left it.
@@ -12,26 +12,42 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import by_fair_index, database_of, table_name
+from .._database import MAX_IDS_PER_STATEMENT, by_fair_index, database_of, table_name
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_fair_keys
 from .._driver.claim_filter import key_range
 from .._driver.states import is_parked, waits_for
-from .._jobs.delivery import Delivery, Limit
+from .._jobs.delivery import Limit
 
-__all__ = ["rank_of", "read_waiters", "rival_queries", "waiter_key", "waiter_prefix", "waiters_in_turn"]
+__all__ = [
+    "first_waiters",
+    "rank_of",
+    "read_waiters",
+    "rival_queries",
+    "waiter_key",
+    "waiter_prefix",
+    "waiter_rank",
+    "waiters_in_turn",
+]
 
 
 def waiter_prefix(limit: str) -> str:
     return f"{limit}/wait/"
 
 
+def waiter_rank(priority: object, id: int) -> int:
+    """
+    Ranks sort by priority, then by id.
+    """
+    level = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
+    return level * 10**17 + id
+
+
 def waiter_key(limit: str, priority: object, id: int) -> str:
     """
-    The key of a waiter's row. These keys sort by priority, then by id.
+    The key of a waiter's row.
     """
-    rank = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
-    return f"{limit}/wait/{rank * 10**17 + id:020d}"
+    return f"{limit}/wait/{waiter_rank(priority, id):020d}"
 
 
 def rank_of(waiter: str) -> int:
@@ -59,6 +75,29 @@ def read_waiters(
     return connection.execute(_waiters(tables, with_names), values).all()
 
 
+def first_waiters(
+    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, with_names: bool = False
+) -> tuple[list[sa.Row[Any]], list[str]]:
+    """
+    The first waiters whose jobs are still parked for this limit, and the keys of the other rows that were read.
+    """
+    found: list[sa.Row[Any]] = []
+    stale = []
+    page = count
+    after = None
+    while True:
+        rows = read_waiters(connection, tables, limit, page, floor=floor, after=after, with_names=with_names)
+        for row in rows:
+            if row.key != waiter_key(row.waits_for, row.priority, row.job_id):
+                stale.append(row.key)
+            elif len(found) < count:
+                found.append(row)
+        if len(found) == count or len(rows) < page:
+            return found, stale
+        page = min(4 * page, MAX_IDS_PER_STATEMENT)
+        after = rows[-1].key
+
+
 def rival_queries(
     connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int
 ) -> tuple[list[str], dict[str, Any]]:
@@ -82,24 +121,31 @@ def rival_queries(
 
 
 def waiters_in_turn(
-    connection: sa.Connection, tables: Tables, limit: str, ended: Delivery, oldest: Sequence[int]
-) -> list[int]:
+    connection: sa.Connection,
+    tables: Tables,
+    limit: str,
+    oldest: Sequence[int],
+    *,
+    lane: tuple[str, int],
+    had_turn: str | None,
+) -> tuple[list[int], str]:
     """
-    As many waiters as there are in `oldest`, from the lane of the job that has ended.
+    As many waiters of a lane as there are in `oldest`, and the fair key that has had its turn then.
 
     Args:
+        had_turn: the fair key after which to begin.
         oldest: the first waiters, all of that priority. One without a key or of another queue gets a turn in each
             round.
     """
     jobs = tables.jobs.c
-    low, high = key_range(ended.queue, ended.priority)
+    low, high = key_range(*lane)
     chosen: list[int] = []
 
     def first_after(key: str) -> sa.Row[int, str] | None:
         values = {"after": key, "high": high, "limit": limit, "chosen": chosen}
         return connection.execute(_first_after(tables), values).first()
 
-    key = ended.fair_key or low
+    key = had_turn if had_turn and had_turn.startswith(low) else low
     while len(chosen) < len(oldest):
         row = first_after(key)
         if row is None:
@@ -111,10 +157,10 @@ def waiters_in_turn(
                 key = low
                 continue
             if not chosen and row.fair_key == key:  # no other key waits
-                return list(oldest)
+                return list(oldest), key
         chosen.append(row.id)
         key = row.fair_key
-    return chosen
+    return chosen, key
 
 
 @built_once

@@ -11,9 +11,10 @@ from operator import attrgetter
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
-from .._database import DATABASE_ERRORS, database_of
+from .._database import DATABASE_ERRORS, database_of, first_line
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
+from .._telemetry.logs import log
 from .._waiting.gate import gated
 from .change_listener import ChangeListener
 from .intake import Intake
@@ -59,6 +60,10 @@ class Claimer:
         """
         if self.wakeup.clear():
             self._policy.observe_wakeup()
+        pacer = self._consumer.pacer
+        if now >= pacer.next_at:
+            self._ring(now)
+            now = self._environment.clock()
         load = self._load()
         match self._policy.decide(now, load):
             case ClaimJobs() as claim:
@@ -66,7 +71,9 @@ class Claimer:
             case WaitToClaim(until, wake_at, for_pushes):
                 self._waits_for_pushes = for_pushes
                 self._slots.wake_at(wake_at)
-                return now if self._slots.busy <= wake_at < load.busy else until  # avoid a lost wakeup
+                if self._slots.busy <= wake_at < load.busy:  # avoid a lost wakeup
+                    return now
+                return until if until < pacer.next_at else pacer.next_at
             case ReturnWaiting():
                 self._slots.return_waiting()
             case StopListening():
@@ -81,6 +88,19 @@ class Claimer:
         """
         if self._listener.wait(seconds, for_pushes=self._waits_for_pushes):
             self._policy.observe_wakeup()
+
+    def _ring(self, now: float) -> None:
+        """
+        Wake the next waiters of throttles, also while no slot is free here: other workers may have some.
+        """
+        pacer = self._consumer.pacer
+        try:
+            has_woken = bool(keys := pacer.ring(now)) and self._consumer.repairs.ring(keys)
+        except DATABASE_ERRORS as error:  # the alarms ring again, and claims report an outage
+            log.info("jobs wait longer for their rate limits and circuit breakers: %s", first_line(error))
+            return
+        if has_woken or pacer.for_claim:
+            self._policy.observe_unparked()
 
     def _load(self) -> Load:
         settings = self._settings

@@ -13,12 +13,14 @@ from .._admin.controls import Controls
 from .._admin.workers import HEARTBEAT_SECONDS
 from .._consumer.consumer import Consumer
 from .._database import DATABASE_ERRORS
+from .._execution.limit_keys import declared_throttles
 from .._jobs.outcomes import Outcome, Status
 from .._jobs.tasks import entering
 from .._queue import QueueParts
 from .._runs.held_job import HeldJob
 from .._schedules.scheduler import Scheduler
 from .._telemetry.logs import log
+from .._waiting.pacer import Viewpoint
 from ..events import WorkerStopping
 from .change_listener import ChangeListener
 from .claimer import Claimer
@@ -96,6 +98,8 @@ class Services:
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
+        declared = partial(declared_throttles, registry)
+        consumer.pacer.viewpoint = Viewpoint(host.worker, settings.queues, declared, wakeup.set)
         marker = StartMarker(database, environment.new_lock())
         self.slots = slots = Slots(
             settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker

@@ -24,7 +24,7 @@ from .._jobs.context import context_of
 from .._jobs.outcomes import Fail
 from .._tasks.bridge import Bridge
 from .._tasks.runs import TaskRun
-from ..middleware import RateLimited
+from ..middleware.rate_limit import RateOfEachWorker
 from ._interrupting import Interruptions
 from ._requests import WorkerInfo, make_request, state_of, wait_for_chord
 from ._retries import NOT_SENT, RetryWatch
@@ -44,7 +44,7 @@ class Runner:
         is_limited = task.rate_limit and not self._app.conf.worker_disable_rate_limits
         per_second = rate(task.rate_limit) if is_limited else 0
         if per_second:
-            limiter = _limiter(task.name, run.run.host.worker, per_second)
+            limiter = _limiter(task.name, per_second)
             limiter(context_of(run.run), partial(self._run, run, task, stored))
         else:
             self._run(run, task, stored)
@@ -112,9 +112,9 @@ class Runner:
 
 
 @lru_cache(maxsize=1024)
-def _limiter(task: str, worker: str | None, per_second: float) -> RateLimited:
+def _limiter(task: str, per_second: float) -> RateOfEachWorker:
     """
-    As in Celery, each worker has the whole rate. Its child processes share it.
+    As in Celery, each worker has the whole rate. Each task has its own limiter, which remembers its last refusal.
     """
     count = math.ceil(per_second)
-    return RateLimited(count, count / per_second, key=f"{task}@{worker}")
+    return RateOfEachWorker(count, count / per_second)

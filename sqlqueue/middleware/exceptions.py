@@ -16,25 +16,26 @@ from .._jobs.context import JobContext, run_of
 from .._jobs.failure import words_of
 from .._jobs.findings import EXCUSED
 from .._jobs.middleware import Around
-from .._jobs.options import MIN_DURATION, Key, check_integer, check_key
-from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
+from .._jobs.options import MIN_DURATION, Key, check_integer
+from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
+from .._jobs.throttles import BREAKER, Throttle
 from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
+from .._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
 from ..errors import OptionError
-from ._rates import closed_for, forget_exceptions, note_exception
-from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, released_in_trouble
+from .keys import MAX_COUNT, Throttling, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]
 
 OUTCOMES = (Release, Fail, Discard, NotStarted)
 
 
-class ThrottlesExceptions(SharedState):
+class ThrottlesExceptions(Throttling):
     """
     A circuit breaker: pauses the jobs of a key after `limit` exceptions in a row within `per` seconds.
 
-    The window begins with the first exception, and a success resets the count. During the pause, jobs are released
-    until its end. An exception uses an attempt of its job, and a release does not.
+    The window begins with the first exception, and a success resets the count. During the pause, jobs are parked,
+    and keep their order. An exception uses an attempt of its job, and waiting does not.
 
     Args:
         limit: the number of exceptions that starts a pause.
@@ -60,27 +61,30 @@ class ThrottlesExceptions(SharedState):
         self._limit = check_integer(limit, "limit", most=MAX_COUNT)
         self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._pause = self._per if pause is None else seconds(pause, "pause", minimum=MIN_DURATION, maximum=MAX_DELAY)
-        self._key: AnyKey | None = None if key is None else check_key(key, "key")
+        super().__init__(Throttle(BREAKER, timedelta(seconds=self._pause)), key)
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
-        key = key_of("exceptions", self._key, context)
+        breaker = self.throttle_of(context)
         with released_in_trouble("its exceptions cannot be counted", context):
-            closed = store.read(lambda connection, tables: closed_for(connection, tables, key))
-        if closed:
-            job.held.note(wait_reason="circuit breaker")
-            raise Release(closed + jittered(min(closed, 1.0) / 8, 1))
+            left, is_doubted = store.read(partial(read_pause, breaker=breaker))
+            if is_doubted:
+                store.write(partial(shorten_pause, breaker=breaker))
+                left = min(left, self._pause)
+        if left:
+            job.held.note(wait_reason=breaker.label)
+            raise Throttled(breaker, left)
         try:
             yield
         except OUTCOMES:
             raise
         except Exception as error:
             if job.fault not in EXCUSED and (isinstance(error, self._on) or isinstance(cause_of(error), self._on)):
-                count = partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause)
+                count = partial(note_exception, breaker=breaker, limit=self._limit, per=self._per)
                 self._write(context, store, count)
             raise
-        self._write(context, store, partial(forget_exceptions, key=key))
+        self._write(context, store, partial(forget_exceptions, breaker=breaker))
 
     def _write(self, context: JobContext, store: Store, operation: Callable[[Any, Any], object]) -> None:
         """

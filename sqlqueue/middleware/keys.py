@@ -14,14 +14,24 @@ from .._database import DATABASE_ERRORS, ErrorKind, kind_of
 from .._jobs.context import JobContext, run_of
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.middleware import Around
-from .._jobs.options import Key
+from .._jobs.options import Key, check_key
 from .._jobs.outcomes import Release
 from .._jobs.stored_keys import shared_key
+from .._jobs.throttles import Throttle
 from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
-__all__ = ["MAX_COUNT", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "released_in_trouble"]
+__all__ = [
+    "MAX_COUNT",
+    "AnyKey",
+    "SharedState",
+    "Throttling",
+    "free_key_at_start",
+    "jittered",
+    "key_of",
+    "released_in_trouble",
+]
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
 MAX_COUNT = 1_000_000
@@ -46,6 +56,33 @@ class SharedState(Around):
         """
         Return a context manager to run the handler in.
         """
+
+
+class Throttling(SharedState):
+    """
+    A rate limit or a circuit breaker.
+
+    Args:
+        settings: its key is only the kind.
+    """
+
+    def __init__(self, settings: Throttle, key: AnyKey | None) -> None:
+        self._settings = settings
+        self._key: AnyKey | None = None if key is None else check_key(key, "key")
+
+    def throttle_of(self, context: JobContext) -> Throttle:
+        return self._settings._replace(key=key_of(self._settings.key, self._key, context))
+
+    def declared_for(self, name: str) -> list[Throttle]:
+        """
+        What `throttle_of` may return for the jobs of this name. A key that a function returns is left out.
+        """
+        key = self._key
+        if callable(key):
+            return [self._settings]
+        owner = name if key is None else ""
+        text = key.text if isinstance(key, Key) else key or ""
+        return [self._settings._replace(key=shared_key(self._settings.key, owner, text))]
 
 
 def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool = False, spare: int = 0) -> str:

@@ -5,31 +5,31 @@ How often jobs may start: `RateLimited`.
 from __future__ import annotations
 
 import math
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from datetime import timedelta
-from weakref import WeakKeyDictionary
+from itertools import dropwhile, takewhile
+from operator import attrgetter
 
 from .._jobs.backoff import MAX_DELAY, MAX_DURATION, seconds
 from .._jobs.context import JobContext
-from .._jobs.options import MIN_DURATION, Key, check_integer, check_key
-from .._jobs.outcomes import Release
+from .._jobs.options import MIN_DURATION, Key, check_integer
+from .._jobs.outcomes import Release, Throttled
+from .._jobs.stored_keys import shared_key
+from .._jobs.throttles import RATE, Throttle
 from .._runs.handler_run import HandlerRun, Store
-from .._waiting.snapshots import SnapshotWatch
 from ..errors import OptionError
-from ._rates import Permit, Rate, take_permits
-from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, released_in_trouble
+from ._asking import PermitDesk
+from .keys import MAX_COUNT, Throttling, jittered, released_in_trouble
 
-__all__ = ["RateLimited"]
+__all__ = ["RateLimited", "RateOfEachWorker"]
 
-MAX_PERMIT_WAIT = timedelta(milliseconds=100)
 PERMIT_SECONDS = 0.25  # seconds after which a permit that was not used is given up
+ASK_AGAIN_AFTER = 0.1
 
 
-class RateLimited(SharedState):
+class RateLimited(Throttling):
     """
     Starts at most `limit` jobs of a key in each period `per`, across all workers.
 
@@ -37,8 +37,10 @@ class RateLimited(SharedState):
     seconds, by the database's clock, at most `burst + t * limit / per` jobs get a permit. No handler starts before its
     permit. A job whose permit arrives more than 0.25 s late is released.
 
-    A job whose turn is less than 0.1 s away waits for it. Others are released until about their turn, one after
-    another. The threads of a worker that ask at the same time get their permits together, in one transaction.
+    A job waits in its slot for a permit that comes in a moment. Other jobs are parked, and each permit goes to the one
+    that would be next anyway: by priority, then by turns of fair keys, then in the order of their pushes.
+
+    Rate limits that stand next to each other in the middleware give a job all their permits at once, or none.
 
     Args:
         limit: the number of starts in a period, 1 to 1,000,000.
@@ -66,12 +68,12 @@ class RateLimited(SharedState):
         interval = timedelta(microseconds=math.ceil(length * 1_000_000 / limit))
         if burst * interval.total_seconds() > MAX_DURATION:
             raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
-        self._rate = Rate(interval, burst, MAX_PERMIT_WAIT)
-        self._key: AnyKey | None = None if key is None else check_key(key, "key")
-        self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
-        """One for each database, so that a shard that does not answer holds up no other."""
-        self._waiting: list[_Ticket] = []
-        """The threads that want a permit."""
+        super().__init__(Throttle(RATE, interval, burst), key)
+        self._desk = PermitDesk()
+
+    def declared_for(self, name: str) -> list[Throttle]:
+        (throttle,) = super().declared_for(name)
+        return [throttle] if callable(self._key) else [throttle, _with_own_key(throttle)]
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
@@ -81,50 +83,58 @@ class RateLimited(SharedState):
         Raises:
             Release: its turn is not soon.
         """
-        key = key_of("rate", self._key, context)
+        passed = job.permits or {}
+        if self in passed:  # the rate limit before this one has asked for both
+            yield 0.0
+            return
+        throttles = self._throttles(context, job)
         with released_in_trouble("its rate limit could not be checked", context):
-            permit, answered = self._ask(store, job.host.watch, key)
-        if not permit.granted:
-            job.held.note(wait_reason="rate limit")
-            raise Release(max(permit.wait, 0.0) + jittered(MAX_PERMIT_WAIT.total_seconds() / 8, 1))
-        left = answered + permit.wait - time.monotonic()
+            answer = self._desk.ask(store, job.host, frozenset(throttles.values()), job.delivery)
+        if answer is None:
+            raise Release(jittered(ASK_AGAIN_AFTER))
+        left = answer.at - time.monotonic()
+        if answer.refused_by is not None:
+            job.held.note(wait_reason=answer.refused_by.label)
+            raise Throttled(answer.refused_by, left)
         if left < -PERMIT_SECONDS:
-            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))
+            raise Release(jittered(ASK_AGAIN_AFTER))
+        job.permits = {**passed, **throttles}
         yield max(left, 0.0)
 
-    def _ask(self, store: Store, watch: SnapshotWatch | None, key: str) -> tuple[Permit, float]:
+    def _throttles(self, context: JobContext, job: HandlerRun) -> dict[object, Throttle]:
         """
-        Return a permit, and when the answer came by the monotonic clock.
+        By middleware, this rate limit and those that directly follow it.
 
-        One thread at a time asks, for all that wait for the same key.
+        If each were asked by itself, the permit of the first would be lost whenever the second refuses the job.
         """
-        ticket = _Ticket(store, key)
-        self._waiting.append(ticket)
-        with self._turns.setdefault(store, threading.Lock()):
-            if ticket in self._waiting:  # no other thread has asked for this one
-                group = [waiter for waiter in list(self._waiting) if (waiter.store, waiter.key) == (store, key)]
-                for waiter in group:
-                    self._waiting.remove(waiter)
-                permits = store.write(
-                    lambda connection, tables: take_permits(
-                        connection, tables, key, len(group), self._rate, watch=watch
-                    )
-                )
-                for waiter, permit in zip(group, permits, strict=True):
-                    waiter.permit = permit
-                    waiter.answered = time.monotonic()
-        if ticket.permit is None:  # the thread that asked for this one has failed, and logged it
-            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))
-        return ticket.permit, ticket.answered
+        inner = list(dropwhile(lambda layer: layer is not self, job.layers))[1:]
+        adjacent = takewhile(lambda layer: type(layer) is RateLimited, inner)  # a subclass may do anything
+        limiters = [self, *(layer for layer in adjacent if isinstance(layer, RateLimited))]
+        keys = {throttle.key for throttle in (job.permits or {}).values()}
+        found: dict[object, Throttle] = {}
+        # Release 0.5 counts all limits of one key in one row, so the slowest keeps that.
+        for limiter in sorted(dict.fromkeys(limiters), key=attrgetter("_settings.interval"), reverse=True):
+            throttle = limiter.throttle_of(context)
+            found[limiter] = _with_own_key(throttle) if throttle.key in keys else throttle
+            keys.add(throttle.key)
+        return found
 
 
-@dataclass(slots=True, eq=False)
-class _Ticket:
+class RateOfEachWorker(RateLimited):
     """
-    A thread that wants a permit.
+    A rate limit of which each worker has the whole rate, for the jobs of one name. Its child processes share it.
     """
 
-    store: Store
-    key: str
-    permit: Permit | None = None
-    answered: float = 0.0
+    def throttle_of(self, context: JobContext) -> Throttle:
+        # A waiting list for each queue, so that a worker can take every job of the lists that it serves.
+        key = shared_key(RATE, "", f"{context.name}@{context.queue}")
+        return self._settings._replace(key=key, is_per_worker=True)
+
+
+def _with_own_key(throttle: Throttle) -> Throttle:
+    """
+    For a job's second rate limit with the same key. In one row, each would wait for the permit of the other.
+    """
+    name = throttle.key.partition(":")[2].removeprefix("/")
+    microseconds = throttle.interval // timedelta.resolution
+    return throttle._replace(key=shared_key(RATE, "", f"{name}+{microseconds}+{throttle.burst}"))

@@ -49,7 +49,7 @@ def test_pauses_workers_delays_and_backoff_are_named(queue: Queue, observer: Eng
     [
         ({"limit": 1, "limit_key": "tenant"}, "blocked: its concurrency limit is reached"),
         ({"middleware": [WithoutOverlapping("tenant")]}, "blocked: a job that it must not overlap with"),
-        ({"middleware": [RateLimited(1, per=3600)]}, "delayed: a rate limit holds it back until"),
+        ({"middleware": [RateLimited(1, per=3600)]}, "blocked: its rate limit is reached: one start every 3,600 s for a, the next at 2"),
     ],
 )
 def test_limits_are_named(queue: Queue, options: dict[str, Any], words: str) -> None:

@@ -25,20 +25,21 @@ from sqlqueue.middleware import (
     WithoutOverlapping,
     concurrency,
     exceptions,
-    rate_limit,
 )
 from tests.support.internals import (
     Permit,
-    Rate,
-    closed_for,
+    Throttle,
+    asking,
     context_with,
     note_exception,
     own_database,
+    read_pause,
     registry_of,
     tables_of,
     take_permits,
 )
 from tests.support.limits import Running, delivered, keys_in, register, store_of, take, wait_until_empty
+from tests.support.rates import permits
 from tests.support.rows import can_lock_rows, conflicts, expire, holding, in_threads, lock_of, moment_of, statements_of
 from tests.support.workers import PATIENCE, Gate, failures, jobs, make_due, push, work_off, working
 
@@ -230,7 +231,7 @@ def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: En
     def fail(*arguments: object, **options: object) -> Any:
         raise DBAPIError("", {}, next(iter(conflicts(engine).values()))())
 
-    for module, name in ((concurrency, "Limits"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
+    for module, name in ((concurrency, "Limits"), (asking, "take_permits"), (exceptions, "read_pause")):
         monkeypatch.setattr(module, name, fail)
     for number, middleware in enumerate([WithoutOverlapping(release_after=1), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])
@@ -260,29 +261,25 @@ def test_keys_of_different_kinds_and_of_any_length_do_not_meet(queue: Queue, obs
 
 # --- RateLimited ---------------------------------------------------------------------------------------------------------
 
-TENTHS = Rate(timedelta(milliseconds=100), burst=3, ahead=timedelta(milliseconds=100))
+TENTHS = {"seconds": 0.1, "burst": 3}
 
 
-def ask(queue: Queue, count: int, rate: Rate = TENTHS) -> list[Permit]:
-    return store_of(queue).write(lambda connection, tables: take_permits(connection, tables, "rate:/a", count, rate))
+def granted(answers: list[Permit]) -> list[datetime]:
+    return [permit.at for permit in answers if permit.refused_by is None]
 
 
 def test_permits_come_at_once_up_to_the_burst_and_then_evenly(queue: Queue, observer: Engine) -> None:
-    permits = ask(queue, 8)
-    assert [permit.granted for permit in permits] == [True] * 4 + [False] * 4
-    starts = [permit.at for permit in permits if permit.at is not None]
-    assert starts[0] == starts[1] == starts[2]
-    assert starts[3] - starts[2] == timedelta(milliseconds=100)
-    waits = [permit.wait for permit in permits]
-    assert waits == pytest.approx([0, 0, 0, 0.1, 0.15, 0.25, 0.35, 0.45])
+    answers = permits(queue, 8, **TENTHS)
+    starts = granted(answers)
+    assert starts == granted(answers[:4]) == [starts[0]] * 3 + [starts[0] + timedelta(milliseconds=100)]
+    assert [permit.wait for permit in answers] == pytest.approx([0, 0, 0, 0.1, 0.2, 0.2, 0.2, 0.2])
     assert keys_in(observer, queue)["rate:/a"].expires_at - starts[0] == timedelta(milliseconds=400)
 
 
 def test_permits_that_are_asked_for_one_by_one_never_exceed_limit_and_burst(queue: Queue, observer: Engine) -> None:
-    rate = Rate(timedelta(milliseconds=10), burst=4, ahead=timedelta(milliseconds=30))
     starts: list[datetime] = []
     while len(starts) < 40:
-        starts += [permit.at for permit in ask(queue, 2, rate) if permit.at is not None]
+        starts += granted(permits(queue, 2, seconds=0.01, burst=4))
     assert_rate([start.timestamp() for start in starts], 0.01, 4)
 
 
@@ -291,26 +288,14 @@ def test_the_slowest_and_the_largest_rates_do(queue: Queue, observer: Engine, pe
     register(queue, lambda context: None, middleware=[RateLimited(1, per=per, key="b", burst=burst)])
     push(queue, "job")
     assert work_off(queue).counts == {"done": 1}
-    permits = ask(queue, 1000, Rate(timedelta(days=30), 1, timedelta(milliseconds=100)))
-    assert [permit.granted for permit in permits] == [True] + [False] * 999
-    change_line(observer, queue, 2_000_000_000)
-    assert ask(queue, 1, Rate(timedelta(days=30), 1, timedelta(0)))[0].wait < 3e9
-    assert ask(queue, 1, Rate(timedelta(microseconds=1), 1, timedelta(0)))[0].wait < 3e9
-
-
-def change_line(observer: Engine, queue: Queue, length: int) -> None:
-    with observer.connect() as connection:
-        connection.execute(sa.update(tables_of(queue).keys).values(count=length))
+    assert len(granted(permits(queue, 1000, seconds=30 * 86_400, burst=1))) == 1
+    assert permits(queue, seconds=1e-6, burst=1)[0].wait == pytest.approx(30 * 86_400, abs=60)
 
 
 def test_permits_that_many_ask_for_at_once_are_given_out_once(queue: Queue) -> None:
-    # So slow that no burst comes back while threads wait for each other, however long they do.
-    rate = Rate(timedelta(minutes=1), burst=4, ahead=timedelta(hours=3))
-    answers = in_threads(6, lambda number: [ask(queue, 2, rate) for _ in range(10)])
-    starts = sorted(permit.at.timestamp() for permits in answers for two in permits for permit in two if permit.at is not None)
-    assert len(starts) == 120
-    assert_rate(starts, 60, 4)
-    assert starts[-1] - starts[0] == pytest.approx(116 * 60), "all but the burst one after another, and none is left out"
+    # So slow that no permit comes back while threads wait for each other, however long they do.
+    answers = in_threads(6, lambda number: [permit for _ in range(10) for permit in permits(queue, 2, seconds=3600, burst=100)])
+    assert sum(len(granted(own)) for own in answers) == 100
 
 
 def assert_rate(starts: list[float], interval: float, burst: int) -> None:
@@ -322,64 +307,51 @@ def assert_rate(starts: list[float], interval: float, burst: int) -> None:
 
 
 def test_after_a_pause_the_row_may_be_gone(queue: Queue, observer: Engine) -> None:
-    ask(queue, 8)
+    permits(queue, 8, **TENTHS)
     let_pass(observer, queue, 3600)
-    assert sum(permit.granted for permit in ask(queue, 8)) == 4
+    assert len(granted(permits(queue, 8, **TENTHS))) == 4
     with observer.connect() as connection:
         connection.execute(sa.delete(tables_of(queue).keys))
-    assert sum(permit.granted for permit in ask(queue, 8)) == 4
+    assert len(granted(permits(queue, 8, **TENTHS))) == 4
 
 
-def test_the_line_grows_and_shrinks_with_those_who_wait(queue: Queue, observer: Engine) -> None:
-    ask(queue, 14)
-    assert keys_in(observer, queue)["rate:/a"].count == 10
-    let_pass(observer, queue, 0.3)
-    assert sum(permit.granted for permit in ask(queue, 3)) >= 2
-    assert keys_in(observer, queue)["rate:/a"].count <= 9
-    let_pass(observer, queue, 3600)
-    ask(queue, 1)
-    assert keys_in(observer, queue)["rate:/a"].count == 0
-
-
-def test_no_handler_starts_before_its_permit_and_throttling_costs_no_attempt(queue: Queue, observer: Engine) -> None:
-    permits: list[float] = []
-    starts: list[float] = []
+def test_no_handler_starts_before_its_permit_and_throttling_costs_no_attempt(
+    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    given: dict[int, datetime] = {}
+    delays: list[float] = []
     attempts: list[int] = []
 
-    current = threading.local()
-
-    class Recorded(RateLimited):
-        def _ask(self, *about: Any) -> tuple[Permit, float]:
-            permit, told = super()._ask(*about)
-            current.permit = permit
-            return permit, told
+    def recorded(connection: Any, tables: Any, jobs: Any, **options: Any) -> list[Permit]:
+        answers = take_permits(connection, tables, jobs=jobs, **options)
+        given.update({job.id: permit.at for job, permit in zip(jobs, answers, strict=True) if permit.refused_by is None})
+        return answers
 
     def start(context: JobContext) -> None:
-        permit = current.permit
-        permits.append(permit.at.timestamp())
-        starts.append(moment_of(observer).timestamp() - permit.at.timestamp())
+        delays.append((moment_of(observer) - given[context.id]).total_seconds())
         attempts.append(context.attempt)
 
-    register(queue, start, middleware=[Recorded(100, per=1, key="a", burst=5)], max_attempts=1)
+    monkeypatch.setattr(asking, "take_permits", recorded)
+    register(queue, start, middleware=[RateLimited(100, per=1, key="a", burst=5)], max_attempts=1)
     push(queue, "job", 60)
-    with working(queue, concurrency=8):
+    with working(queue, concurrency=20):
         wait_until_empty(observer, queue)
     assert attempts == [1] * 60
-    assert min(starts) >= 0
-    assert_rate(permits, 0.01, 5)
+    assert min(delays) >= 0
+    assert_rate([at.timestamp() for at in given.values()], 0.01, 5)
 
 
 def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
     groups: list[int] = []
     begun, go_on = threading.Event(), threading.Event()
 
-    def counted(connection: Any, tables: Any, key: str, count: int, rate: Rate, watch: object) -> list[Permit]:
-        groups.append(count)
+    def counted(connection: Any, tables: Any, jobs: Any, **options: Any) -> list[Permit]:
+        groups.append(len(jobs))
         begun.set()
         assert go_on.wait(PATIENCE)
-        return take_permits(connection, tables, key, count, rate)
+        return take_permits(connection, tables, jobs=jobs, **options)
 
-    monkeypatch.setattr(rate_limit, "take_permits", counted)
+    monkeypatch.setattr(asking, "take_permits", counted)
     limiter = RateLimited(1000, per=1, key="a", burst=10)
     store = store_of(queue)
 
@@ -388,7 +360,7 @@ def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monke
             assert begun.wait(PATIENCE)
         context = context_with(store, number)
         if number == 7:
-            while len(limiter._waiting) < 6:
+            while len(limiter._desk._waiting) < 6:
                 time.sleep(0.001)
             go_on.set()
         limiter(context, lambda: None)
@@ -397,11 +369,11 @@ def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monke
     assert sum(groups) == 8
     assert groups[0] == 1
     assert max(groups) >= 6
-    assert limiter._waiting == []
+    assert limiter._desk._waiting == []
 
 
 def test_a_permit_that_comes_too_late_is_not_used(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rate_limit, "take_permits", lambda connection, tables, key, count, rate, watch: [Permit(True, -1.0)] * count)
+    monkeypatch.setattr(asking, "take_permits", lambda *arguments, **options: [Permit(datetime.min, -1.0)])
     context = context_with(store_of(queue))
     ran: list[int] = []
     with pytest.raises(Release):
@@ -433,20 +405,21 @@ def test_after_so_many_exceptions_jobs_of_the_key_do_not_run_for_a_while(queue: 
     assert work_off(queue, concurrency=1).counts == {"released": 5}
     assert ran == []
     assert sorted(row["attempts"] for row in jobs(observer, queue)) == [0, 0, 1, 1, 1]
-    waits = [(row["available_at"] - moment_of(observer)).total_seconds() for row in jobs(observer, queue)]
-    assert min(waits) > 290
     down.clear()
-    let_pass(observer, queue, 300)
-    make_due(observer, queue)
+    let_pass(observer, queue, 240)
+    assert work_off(queue, concurrency=1).counts == {}
+    let_pass(observer, queue, 60)
     assert work_off(queue, concurrency=1).counts == {"done": 5}
 
 
 def test_exceptions_count_in_the_window_that_began_with_the_first(queue: Queue, observer: Engine) -> None:
+    breaker = Throttle("exceptions:/a", timedelta(seconds=30))
+
     def note() -> bool:
-        return store_of(queue).write(lambda connection, tables: note_exception(connection, tables, "a", limit=2, per=60, pause=30))
+        return store_of(queue).write(lambda connection, tables: note_exception(connection, tables, breaker, limit=2, per=60))
 
     def closed() -> float:
-        return store_of(queue).read(lambda connection, tables: closed_for(connection, tables, "a"))
+        return store_of(queue).read(lambda connection, tables: read_pause(connection, tables, breaker))[0]
 
     assert (closed(), note(), closed()) == (0.0, False, 0.0)
     let_pass(observer, queue, 61)

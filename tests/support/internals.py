@@ -93,6 +93,7 @@ from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status, Suspended
 from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._jobs.throttles import Throttle
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
@@ -110,8 +111,10 @@ from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting import journal, snapshots
+from sqlqueue._waiting.breakers import note_exception, read_pause
 from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
+from sqlqueue._waiting.permits import Permit, take_permits
 from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.async_jobs import AsyncJobs
@@ -138,7 +141,8 @@ from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
 from sqlqueue._worker.worker import check_jobs, settings_of
 from sqlqueue._workflows import nesting
-from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
+from sqlqueue.middleware import _asking as asking
+from sqlqueue.middleware.rate_limit import RateOfEachWorker
 from sqlqueue.migrations import _locking as migration_locking
 from sqlqueue.migrations._create_all import POSTGRESQL_STORAGE
 from sqlqueue.relay import _sender as relay_sender
@@ -202,7 +206,7 @@ __all__ = [
     "Quarantine",
     "QueueDatabase",
     "QueueShares",
-    "Rate",
+    "RateOfEachWorker",
     "Registry",
     "Repairs",
     "Results",
@@ -222,6 +226,7 @@ __all__ = [
     "Task",
     "TaskRun",
     "ThreadWatch",
+    "Throttle",
     "TimeoutWatch",
     "Timeouts",
     "Wakeup",
@@ -231,6 +236,7 @@ __all__ = [
     "after",
     "after_commit",
     "again_in",
+    "asking",
     "backoff_of",
     "before",
     "build_tables",
@@ -238,7 +244,6 @@ __all__ = [
     "claim_as_worker",
     "claim_policy",
     "clean_text",
-    "closed_for",
     "complete_in_handler",
     "consumer_engine",
     "consumer_of",
@@ -296,6 +301,7 @@ __all__ = [
     "pools",
     "process_group",
     "quarantine_of",
+    "read_pause",
     "register_worker",
     "registry_of",
     "relay_sender",

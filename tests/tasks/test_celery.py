@@ -8,6 +8,7 @@ import logging
 import math
 import sys
 import time
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
@@ -29,6 +30,7 @@ from sqlqueue.celery import attach
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.support.cli import run
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, jobs, work_off_in_threads, working
 
 if TYPE_CHECKING:
@@ -363,6 +365,22 @@ def test_a_rate_limit_holds_tasks_back_without_using_them_up(app, queue):
     Clock(queue).advance(61)
     queue.drain().assert_all_done()
     assert [result.get(timeout=1) for result in results] == [2, 4]
+
+
+def test_each_worker_has_the_whole_rate_and_the_tasks_keep_their_order(app, queue):
+    started = []
+    task = app.task(name="note", rate_limit="1/h")(lambda number: started.append(number))
+    for number in range(20):
+        task.delay(number)
+    with ExitStack() as stack:
+        workers = [stack.enter_context(SteppedWorker(queue, name=name)) for name in "abc"]
+        for hours in (1, 2, 3):
+            for worker in workers:
+                worker.advance(5)
+            assert (started, [worker.counts["done"] for worker in workers]) == (list(range(3 * hours)), [hours] * 3)
+            Clock(queue).advance(hours=1)
+            for worker in workers:
+                worker.now += 3600
 
 
 @pytest.mark.parametrize("work", [Queue.drain, work_off_in_threads])

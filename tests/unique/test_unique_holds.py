@@ -346,9 +346,10 @@ def test_a_job_that_comes_back_behind_its_successor_holds_no_key(engine: Engine,
     queue.release(delivery, error="it broke")
     assert replace(engine, job, 3) == Pushed(second.id, created=False)
     make_due(observer, queue)
-    found = {delivery.id: delivery for delivery in queue.claim(limit=2)}
-    assert {id: claimed.payload for id, claimed in found.items()} == {first.id: {"number": 1}, second.id: {"number": 3}}
-    queue.fail(found[first.id], "no")
+    (again,) = queue.claim(limit=2)
+    assert (again.id, again.payload) == (first.id, {"number": 1})
+    queue.fail(again, "no")
+    assert [(claimed.id, claimed.payload) for claimed in queue.claim(limit=2)] == [(second.id, {"number": 3})]
     assert queue.failed.retry(all=True) == 1
     assert failed_in(observer, queue) == {}
     assert push(engine, job) == Pushed(second.id, created=False)
@@ -360,9 +361,10 @@ def test_a_replacing_push_says_how_the_key_is_held_from_now_on(engine: Engine, o
     assert not queue.claim()[0].unique
     replace(engine, job, 3, unique_until="started")
     replace(engine, job, 4)
-    assert queue.claim()[0].unique
-    running_on = replace(engine, job, 5, unique_until="started")
-    assert running_on.created
+    (running,) = queue.claim()
+    assert running.unique
+    assert replace(engine, job, 5, unique_until="started").created
+    queue.complete(running)
     assert not queue.claim()[0].unique
 
 
@@ -430,7 +432,7 @@ def test_a_replacement_wakes_a_worker_that_waits_for_the_old_due_time(engine: En
 def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNumber) -> None:
     """Of a new key, of a job that waits, of one that runs."""
     server = database_of(engine.dialect)
-    expected = (1, 6, 6) if server.writes_two_tables else (4, 7, 5) if server.has_old_snapshots else (3, 3, 4)
+    expected = (1, 6, 7) if server.writes_two_tables else (4, 7, 6) if server.has_old_snapshots else (3, 4, 5)
     replacing = job.options(on_conflict="replace")
     costs = []
     for state in ("new", "waiting", "running"):

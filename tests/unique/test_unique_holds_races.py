@@ -195,8 +195,10 @@ def test_a_push_that_meets_the_claim_of_its_holder_becomes_a_new_job(
         held = committed(engine, job)
         push = partial(push_again_after_conflicts, job, callers.new(patience=10), 2)
         with during_the_claim(queue, push, waits=waits) as pushed:
-            assert claimed(queue) == {held.id: 1}
+            (first,) = queue.claim(limit=2)
+            assert (first.id, first.payload) == (held.id, {"number": 1})
             second, tries = pushed()
+        queue.complete(first)
         assert second.created
         assert tries == 0 or (waits and callers.level not in (None, "READ COMMITTED"))
         assert claimed(queue) == {second.id: 2}
@@ -237,6 +239,8 @@ def test_a_claim_that_was_rolled_back_leaves_the_old_job_before_the_new_one(
     (second,) = pushed
     assert second.created
     assert committed(engine, replacing, 3) == Pushed(second.id, created=False)
+    assert claimed(queue) == {}
+    queue.complete(again)
     assert claimed(queue) == {second.id: 3}
     assert keys_in(observer, queue) == {"unique:index.build/one": second.id}
 
@@ -251,8 +255,9 @@ def test_a_push_with_a_snapshot_from_before_the_claim_is_a_new_job_or_the_databa
         committed(engine, job)
         caller = callers.new()
         take_a_snapshot(caller)
-        queue.claim()
+        (first,) = queue.claim()
         second, tries = push_again_after_conflicts(job, caller, 2)
+        queue.complete(first)
         assert second.created
         assert tries == 0 or callers.level != "READ COMMITTED"
         assert claimed(queue) == {second.id: 2}
@@ -291,8 +296,7 @@ def test_replacing_pushes_at_the_same_moment_leave_one_job_that_waits(
     for callers in at_each_level("READ COMMITTED", "REPEATABLE READ"):
         if found != "nothing":
             committed(engine, replacing)
-        if found == "a running job":
-            queue.claim()
+        running = queue.claim() if found == "a running job" else []
         start = threading.Barrier(producers)
         connections = [callers.new(patience=10) for _ in range(producers)]
 
@@ -304,6 +308,9 @@ def test_replacing_pushes_at_the_same_moment_leave_one_job_that_waits(
             results = list(pool.map(push, range(producers), connections))
         assert sum(pushed.created for pushed, _ in results) == (0 if found == "a waiting job" else 1)
         (id,) = {pushed.id for pushed, _ in results}
+        for delivery in running:
+            assert claimed(queue) == {}
+            queue.complete(delivery)
         ((waiting, _),) = claimed(queue).items()
         assert waiting == id
         if found == "a waiting job" and callers.level == "READ COMMITTED":

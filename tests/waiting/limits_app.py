@@ -10,10 +10,7 @@ import asyncio
 import json
 import os
 import sys
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +18,7 @@ import sqlalchemy as sa
 
 from sqlqueue import JobContext, Queue, Worker
 from sqlqueue.middleware import RateLimited, WithoutOverlapping
-from tests.support.internals import Permit, now
+from tests.support.internals import Permit, asking, now, take_permits
 
 URL, FOLDER = os.environ.get("LIMITS_URL"), os.environ.get("LIMITS_FOLDER", "")
 SETTINGS: dict[str, Any] = json.loads(os.environ.get("LIMITS_OPTIONS", "{}"))
@@ -29,7 +26,6 @@ RATE, BURST, LIMIT = 100, 10, 3
 
 queue = Queue(URL)
 records: list[dict[str, Any]] = []
-asked = threading.local()
 permits: dict[int, Permit] = {}
 
 
@@ -38,34 +34,29 @@ def moment(clock: sa.Engine) -> float:
         return float(connection.scalar(sa.select(now())).timestamp())  # type: ignore[union-attr]
 
 
-class Recorded(RateLimited):
+def recorded(connection: Any, tables: Any, jobs: Any, **options: Any) -> list[Permit]:
     """Notes which permit each run has."""
-
-    def _ask(self, *arguments: Any) -> tuple[Permit, float]:
-        asked.permit, told = super()._ask(*arguments)
-        return asked.permit, told
-
-    @contextmanager
-    def guard(self, context: JobContext, *arguments: Any) -> Iterator[float]:
-        with super().guard(context, *arguments) as seconds:
-            permits[context.id] = asked.permit
-            yield seconds
+    answers = take_permits(connection, tables, jobs=jobs, **options)
+    permits.update({job.id: permit for job, permit in zip(jobs, answers, strict=True)})
+    return answers
 
 
-@queue.job(name="rated", middleware=[Recorded(RATE, per=1, key="rated", burst=BURST)])
+if URL:  # in a worker, and not in the test that imports the constants
+    asking.take_permits = recorded
+
+
+@queue.job(name="rated", middleware=[RateLimited(RATE, per=1, key="rated", burst=BURST)])
 def rated(context: JobContext) -> None:
     record(context, "rated", permit=permitted(context))
 
 
-@queue.job(name="rated_async", middleware=[Recorded(RATE, per=1, key="rated", burst=BURST)])
+@queue.job(name="rated_async", middleware=[RateLimited(RATE, per=1, key="rated", burst=BURST)])
 async def rated_async(context: JobContext) -> None:
     await record_async(context, "rated", permit=permitted(context))
 
 
 def permitted(context: JobContext) -> float:
-    at = permits[context.id].at
-    assert at is not None
-    return at.timestamp()
+    return permits[context.id].at.timestamp()
 
 
 @queue.job(name="alone", middleware=[WithoutOverlapping(lambda context: context.arguments["key"])])

@@ -1,5 +1,5 @@
 """
-The contract of every kind of gate. A repair would hide a missed handover, so none runs unless a test asks for it.
+The contract of the gates at which jobs take turns. A repair would hide a missed handover, so none runs unless a test asks for it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ ERRORS = {"failed": Fail, "discarded": Discard}
 
 
 def test_every_kind_of_gate_is_tested():
-    assert {kind for kind, _ in VARIANTS.values()} == set(GATES)
+    """The jobs of a throttle or a replaced job do not take turns, so these two have files of their own."""
+    assert {kind for kind, _ in VARIANTS.values()} | {"throttle", "replaced"} == set(GATES)
 
 
 def ids(jobs):

@@ -73,14 +73,19 @@ class Finder:
 
     # --- for a claim
 
-    def plan(self, request: ClaimRequest) -> Plan | None:
+    def plan(self, request: ClaimRequest, *, must_search: bool = False) -> Plan | None:
         """
         Decide where a claim looks. Returns None if there is no reason to open a transaction.
+
+        Args:
+            must_search: its transaction is going to unpark jobs, in lanes that may not be known.
         """
         lookahead = self.lookahead
         self.lookahead = 0
         queues = tuple(request.queues)
         known = self._known.get(queues)
+        if must_search:
+            return Plan(request, known, [], True, lookahead)
         lanes: list[Lane] = []
         pause = 0.0 if known is None else self._budget.pause(("lanes", queues))
         may_search = not (pause and request.best_effort)

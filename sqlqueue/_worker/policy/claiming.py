@@ -309,6 +309,13 @@ class ClaimPolicy:
         self._next_poll = min(self._next_poll, self._not_before)
         self._was_woken = True
 
+    def observe_unparked(self) -> None:
+        """
+        Jobs were woken for permits that come in a moment. Only a search finds them.
+        """
+        if self.mode is not Mode.BACKING_OFF:
+            self._next_poll = self._search_by = -math.inf
+
     def _update_average(self, load: Load) -> None:
         before = self._sampled
         self._sampled = load

@@ -1,0 +1,177 @@
+"""
+Gives out the permits of rate limits, to jobs that are about to start.
+
+This is the generic cell rate algorithm. The *planned time* of a rate is that of its next permit if all had come one by
+one, and a permit may be taken `burst - 1` intervals before that.
+
+A permit may be reserved a moment ahead. While jobs wait, only those that are first among them may do that. Any other
+job gets a permit only if that would go unused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from .._database.schema import Tables
+from .._jobs.delivery import Delivery
+from .._jobs.throttles import RATE, Throttle
+from .journal import OWNER, Journal
+from .snapshots import SnapshotWatch
+from .throttle_rows import (
+    MARGIN,
+    THROTTLE,
+    list_of,
+    lock_state,
+    pace_key,
+    planned_time,
+    read_paces,
+    set_state,
+    state_key,
+    update_pace,
+)
+from .waiters import first_waiters, rank_of, waiter_rank
+
+__all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
+
+# How long before its moment a job may reserve a permit.
+AHEAD = timedelta(milliseconds=100)  # if no job waits
+AHEAD_OF_WAITERS = timedelta(milliseconds=200)  # if it is first. Jobs are woken later, but one may have overtaken it
+AHEAD_OF_OTHERS = timedelta(milliseconds=20)  # if others are first, at rates that lose permits unless they are reserved
+HEAD_START = timedelta(milliseconds=60)  # see `_Bucket.hold_back`
+
+
+@dataclass(frozen=True, slots=True)
+class Permit:
+    """
+    The answer to a job that wants to start.
+    """
+
+    at: datetime
+    """When it may start, or when the rate that has refused it has its next permit. By the database's clock."""
+    wait: float
+    """The seconds until then."""
+    refused_by: Throttle | None = None
+    ask_in: float = 0.0
+    """For so many seconds that rate also refuses the jobs that come after this one."""
+
+
+class _Refusal(NamedTuple):
+    at: datetime
+    ask_at: datetime
+    throttle: Throttle
+
+
+def first_permit(throttle: Throttle, planned: datetime, moment: datetime) -> datetime:
+    """
+    The time of the next permit, which is not before `moment`.
+    """
+    return max(moment, max(planned, moment) - (throttle.burst - 1) * throttle.interval)
+
+
+def take_permits(
+    connection: sa.Connection,
+    tables: Tables,
+    throttles: Collection[Throttle],
+    jobs: Sequence[Delivery],
+    *,
+    worker: str | None = None,
+    watch: SnapshotWatch | None = None,
+) -> list[Permit]:
+    """
+    Answer the jobs in order. Each gets a permit of all these rates for the same moment, or of none.
+    """
+    buckets = [_Bucket(connection, tables, throttle, state_key(throttle, worker)) for throttle in sorted(throttles)]
+    moment = buckets[-1].moment
+    permits = [_answer(buckets, job, moment) for job in jobs]
+    for bucket in buckets:
+        bucket.flush(watch)
+    return permits
+
+
+def _answer(buckets: Sequence[_Bucket], job: Delivery, moment: datetime) -> Permit:
+    if refusals := [refusal for bucket in buckets if (refusal := bucket.refusal(job, moment)) is not None]:
+        at, ask_at, throttle = max(refusals)
+        for bucket in buckets:
+            if bucket.has_woken(job) and bucket.throttle != throttle and at - moment <= bucket.throttle.interval:
+                bucket.hold_back(at)
+        return Permit(at, (at - moment).total_seconds(), throttle, (ask_at - moment).total_seconds())
+    at = max(first_permit(bucket.throttle, bucket.planned, moment) for bucket in buckets)
+    for bucket in buckets:
+        bucket.planned = max(bucket.planned, at) + bucket.throttle.interval
+    return Permit(at, (at - moment).total_seconds())
+
+
+class _Bucket:
+    """
+    The state of a rate, locked.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables, throttle: Throttle, key: str) -> None:
+        self.throttle = throttle
+        self._connection = connection
+        self._tables = tables
+        self._list = list_of(throttle.key)
+        self._state = state = lock_state(connection, tables, key, pace_key(throttle.key))
+        self._journal = Journal(connection, tables, RATE)
+        self._journal.read([key] if state.owner == OWNER else [])
+        self._entry = self._journal[key] if state.owner == OWNER else None
+        self._stored = planned_time(state, self._entry)
+        self.moment: datetime = state.moment
+        self.planned = self._stored
+        if update_pace(connection, tables, throttle, state.pace):
+            # A slower rate has planned further ahead than this one can.
+            self.planned = min(self.planned, self.moment + AHEAD_OF_WAITERS + throttle.burst * throttle.interval)
+
+    def has_woken(self, job: Delivery) -> bool:
+        return job.woken_for == self._list
+
+    def refusal(self, job: Delivery, moment: datetime) -> _Refusal | None:
+        at = first_permit(self.throttle, self.planned, moment)
+        ahead_of_others = AHEAD_OF_OTHERS if self.throttle.interval < AHEAD else timedelta()
+        if at - moment <= (AHEAD if self._state.pace is None else ahead_of_others):
+            return None
+        if self._state.pace is not None and at - moment <= AHEAD_OF_WAITERS and self._is_first(job):
+            return None
+        return _Refusal(at, at - ahead_of_others, self.throttle)
+
+    def hold_back(self, until: datetime) -> None:
+        """
+        Keep the next permit for a job that needs one of another rate as well, and is going to be woken for that.
+
+        Otherwise the jobs that need only one of the two would take each permit as soon as it comes.
+        """
+        burst = (self.throttle.burst - 1) * self.throttle.interval
+        self.planned = max(self.planned, until + HEAD_START + burst)
+
+    def _is_first(self, job: Delivery) -> bool:
+        return self.has_woken(job) or waiter_rank(job.priority, job.id) <= self._first_rank
+
+    @cached_property
+    def _first_rank(self) -> int:
+        key = self.throttle.key
+        journal = Journal(self._connection, self._tables, THROTTLE)
+        paces, _ = read_paces(self._connection, self._tables, [key], journal, lock=False)
+        floor = paces[key].floor if paces else 0
+        waiters, _ = first_waiters(self._connection, self._tables, self._list, 1, floor=floor)
+        return rank_of(waiters[0].key) if waiters else 0
+
+    def flush(self, watch: SnapshotWatch | None) -> None:
+        if self.planned == self._stored:
+            return
+        state = self._state
+        # Earlier releases count their waiting jobs here. With a count of 0 those ask again at the next permit.
+        if watch is not None and watch.forwards(state.key, self._entry):
+            self._journal.put(state.key, None, "0", self.planned)
+            if self._entry is None or self.planned > state.expires_at or self.planned < self._stored:
+                set_state(self._connection, self._tables, state.key, self.planned + MARGIN, owner=OWNER)
+        else:
+            if self._entry is not None:
+                self._journal.drop(state.key)
+            set_state(self._connection, self._tables, state.key, self.planned)
+        self._journal.flush()

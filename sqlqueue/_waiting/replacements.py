@@ -1,0 +1,123 @@
+"""
+A job that has replaced a started one waits until that has ended. Otherwise the old data could be written last.
+
+The push cannot park it, because a worker of release 0.5 would not wake it. It names the old job in a header, and the
+claim parks it. The end of a job whose unique key has gone to another one wakes that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence, Set
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups
+from .._database.schema import FAR, Query, Tables, built_once
+from .._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .._jobs.steps import Kind
+from .gate import Blocker, Gate
+from .holds import current_holds
+from .limit_rows import BEHIND, LOCK
+from .pacer import Pacer
+from .snapshots import SnapshotWatch
+from .waiting_lists import WaitingLists
+
+__all__ = ["REPLACED", "Replacements"]
+
+REPLACED = "replaced"
+PREFIX = f"{BEHIND}job:"
+
+
+class Replacements(Gate):
+    """
+    Its keys are the ids of the old jobs, as strings.
+
+    A suspended job holds up no other, as it may wait for days. Nor does one that waits for its turn, which the new job
+    may have.
+    """
+
+    kind = REPLACED
+
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+    ) -> None:
+        super().__init__(connection, tables, watch, pacer)
+        self._lists = WaitingLists(connection, tables)
+        self._keys: set[str] = set()
+        self._active: set[str] = set()
+        """The old jobs that hold up their replacements."""
+
+    def remove(self, ending: Ending) -> Iterable[str]:
+        key = _key_of(ending.waited_for)
+        if key is None:
+            return ()
+        self._lists.discard(PREFIX + key, ending)
+        return (key,)
+
+    def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
+        self._keys |= left
+        self._lists.lock({PREFIX + key for key in left})
+        active = self._read_active(left)
+        if len(active) < len(left):  # read after the jobs, because a hold explains why a job's row is missing
+            active |= {str(id) for id, _ in current_holds(self._connection, self._tables)} & left
+        self._active = (self._active - left) | active
+
+    def blocks(self, delivery: Delivery) -> bool:
+        key = next((str(id) for id in delivery.replaces if str(id) in self._active), None)
+        if key is not None:
+            self._lists.add(PREFIX + key, delivery)
+            self.blocked[PREFIX + key].append(delivery.id)
+        return key is not None
+
+    def successors(self, *, is_repair: bool = False) -> dict[int, str]:
+        ended = sorted(self._keys - self._active)
+        return {row.id: key for key in ended for row in self._lists.first(PREFIX + key, MAX_IDS_PER_STATEMENT)}
+
+    def flush(self, woken: Set[int]) -> None:
+        self._lists.flush(woken)
+
+    @staticmethod
+    def in_use(tables: Tables) -> Query:
+        keys = tables.keys.c
+        return sa.select(keys.key).where(keys.expires_at > FAR, keys.key.like(f"{PREFIX}%{LOCK}"))
+
+    @staticmethod
+    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        return tables.keys, WaitingLists.lock_rows([PREFIX + key for key in keys])
+
+    def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
+        """
+        The old jobs that have a waiting list, and hold it up no longer.
+        """
+        rows = self._connection.scalars(self.in_use(self._tables)).all()
+        keys = {row.removeprefix(PREFIX).removesuffix(LOCK) for row in rows}
+        stalled = keys - self._read_active(keys) - {str(id) for id, _ in holds}
+        return dict.fromkeys(sorted(stalled)[:MAX_IDS_PER_STATEMENT], 0)
+
+    def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
+        key = _key_of(Reservation.of(row).holder)
+        if not is_parked or key is None:
+            return None
+        return Blocker(f"it replaces job {key}, which has started and has to end first", int(key))
+
+    def _read_active(self, keys: Set[str]) -> set[str]:
+        query = _active(self._tables, self._database)
+        groups = in_groups(sorted(map(int, keys)))
+        return {str(id) for group in groups for id in self._connection.scalars(query, {"ids": group})}
+
+
+def _key_of(awaited: object) -> str | None:
+    return awaited.removeprefix(PREFIX) if isinstance(awaited, str) and awaited.startswith(PREFIX) else None
+
+
+@built_once
+def _active(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs
+    awaited = sa.func.coalesce(waits_for(jobs), "")
+    is_suspended = awaited.in_([wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)])
+    waits_for_turn = is_parked(jobs) & (awaited == "")
+    is_active = has_lease(jobs) | ~(is_suspended | waits_for_turn)
+    return by_primary_key(sa.select(jobs.c.id).where(database.among(jobs.c.id), is_active), jobs)

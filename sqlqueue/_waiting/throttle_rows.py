@@ -1,0 +1,290 @@
+"""
+The rows of a throttle in the table of keys, apart from the waiting list.
+
+- Its *state* says when the next job may start. `permits.py` and `breakers.py` write it. A row whose `expires_at` has
+  passed means the same as no row, so it may be deleted at any time.
+- Its *pace* exists while jobs wait. It has the throttle's settings for workers that have not run any of these jobs.
+
+Under an old snapshot a busy row is continued in the journal. The state of a rate then has a time that is never earlier
+than the true one, and is rewritten once a minute. Release 0.3 uses that time, and clears the journal's marker in
+`owner` when it writes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, database_of, in_groups, now
+from .._database.schema import EARLIEST, FAR, NAME_LENGTH, Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from .._jobs.stored_keys import shared_key
+from .._jobs.throttles import BREAKER, RATE, Throttle
+from .journal import FORWARDED, OWNER, Entry, Journal
+from .limit_rows import BEHIND, SUFFIX_LENGTH
+
+__all__ = [
+    "CLOSED",
+    "MARGIN",
+    "THROTTLE",
+    "Pace",
+    "all_paces",
+    "key_of_list",
+    "list_of",
+    "lock_state",
+    "pace_key",
+    "paces_in",
+    "planned_time",
+    "read_paces",
+    "read_states",
+    "set_state",
+    "state_key",
+    "update_pace",
+]
+
+THROTTLE = "throttle"
+CLOSED = "closed"
+"""In the column `owner` of a breaker's state: jobs pause until the row expires."""
+MARGIN = timedelta(minutes=1)  # how much later than the journal's time the row's time may be
+TRIES = 5
+PACE_KINDS = {RATE: "pace", BREAKER: "pause"}  # no longer than the kinds, so that every key fits
+# Paces are found through the index, because no other key expires between these times. That of a limit is after FAR.
+PACE_EXPIRY = datetime(9400, 1, 1, tzinfo=UTC)
+EARLIEST_PACE_EXPIRY = datetime(5000, 1, 1, tzinfo=UTC)  # a test's clock moves all times back
+SEVERAL = "*"
+
+
+# --- keys -------------------------------------------------------------------------------------------------------------
+
+
+def list_of(key: str) -> str:
+    """
+    The name of a throttle's waiting list.
+    """
+    if len(BEHIND + key) + SUFFIX_LENGTH <= NAME_LENGTH:
+        return BEHIND + key
+    return f"{BEHIND}{key.partition(':')[0]}:/sha256:{hashlib.sha256(key.encode()).hexdigest()}"
+
+
+def key_of_list(awaited: object) -> str | None:
+    """
+    The key of the throttle for which a job is parked, if any. For a very long key it is one that no throttle has.
+    """
+    is_throttle = isinstance(awaited, str) and awaited.startswith((f"{BEHIND}{RATE}:", f"{BEHIND}{BREAKER}:"))
+    return str(awaited).removeprefix(BEHIND) if is_throttle else None
+
+
+def state_key(throttle: Throttle, worker: str | None) -> str:
+    """
+    The key of the row that says when this worker may start the next job.
+    """
+    if not throttle.is_per_worker:
+        return throttle.key
+    name = throttle.key.partition("/")[2].rsplit("@", 1)[0]
+    return shared_key(RATE, "", f"{name}@{worker}")
+
+
+def pace_key(key: str) -> str:
+    kind, _, name = key.partition(":")
+    return f"{PACE_KINDS[kind]}:{name}"
+
+
+# --- the state --------------------------------------------------------------------------------------------------------
+
+
+def lock_state(connection: sa.Connection, tables: Tables, key: str, pace: str = "") -> sa.Row[Any]:
+    """
+    Lock the state of a throttle. A missing row is inserted as just expired.
+
+    Returns `key`, `expires_at`, the count as `number`, `owner`, the clock as `moment`, and as `pace` the text of the
+    row with that key, which is not locked.
+    """
+    for _ in range(TRIES):
+        row = connection.execute(_locking_state(tables), {"named": key, "pace": pace}).one_or_none()
+        if row is not None:
+            return row
+        database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": now()})
+    raise RuntimeError("cannot lock a row of the keys table, because it keeps being deleted")
+
+
+def set_state(
+    connection: sa.Connection,
+    tables: Tables,
+    key: str,
+    expires_at: datetime,
+    *,
+    count: int = 0,
+    owner: str | None = None,
+) -> None:
+    connection.execute(_setting_state(tables), {"named": key, "expires_at": expires_at, "count": count, "owner": owner})
+
+
+def planned_time(state: sa.Row[Any], entry: Entry | None) -> datetime:
+    """
+    The time in the state of a rate, given its entry in the journal if it has the marker.
+    """
+    stored: datetime = state.expires_at
+    return stored if entry is None else entry.expires_at or stored - MARGIN
+
+
+def read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
+    """
+    By key, the planned time of a rate or the end of a breaker's pause. It is `EARLIEST` if there is none.
+    """
+    query = _reading(tables, database_of(connection.dialect), False)
+    rows = [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group}).all()]
+    journal = Journal(connection, tables, RATE)
+    journal.read(row.key for row in rows if row.owner == OWNER)
+    found = dict.fromkeys(keys, EARLIEST)
+    for row in rows:
+        if row.owner == CLOSED or not row.key.startswith(BREAKER):
+            found[row.key] = planned_time(row, journal[row.key] if row.owner == OWNER else None)
+    return found
+
+
+# --- the pace ---------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """
+    What is stored about a throttle while jobs wait for it.
+    """
+
+    throttle: Throttle
+    """As the last job that asked has declared it."""
+    queue: str
+    """A digest of the queue of all its waiters so far, or `SEVERAL`."""
+    fair_key: str
+    """The same for their fair keys."""
+    is_doubted: bool = False
+    """A worker's code declares other settings. The next job that asks corrects the state by its own."""
+    woken: int | None = None
+    """The last job that was woken."""
+    floor: int = 0
+    """No waiter has a lower rank. Only the journal keeps it."""
+    entry: Entry | None = None
+    """Its entry in the journal, if the row is forwarded."""
+
+    @classmethod
+    def begin(cls, throttle: Throttle, job: Delivery) -> Pace:
+        return cls(throttle, _digest(job.queue), _digest(job.fair_key or ""))
+
+    @classmethod
+    def from_text(cls, key: str, text: str) -> Pace:
+        interval, burst, is_per_worker, is_doubted, queue, fair_key = json.loads(text)
+        throttle = Throttle(key, timedelta(microseconds=interval), burst, bool(is_per_worker))
+        return cls(throttle, queue, fair_key, bool(is_doubted))
+
+    @property
+    def has_several_queues(self) -> bool:
+        return self.queue == SEVERAL
+
+    @property
+    def has_several_fair_keys(self) -> bool:
+        return self.fair_key == SEVERAL
+
+    def joined_by(self, job: Delivery) -> Pace:
+        alone = Pace.begin(self.throttle, job)
+        queue = self.queue if self.queue == alone.queue else SEVERAL
+        fair_key = self.fair_key if self.fair_key == alone.fair_key else SEVERAL
+        return replace(self, queue=queue, fair_key=fair_key)
+
+    def to_text(self) -> str:
+        _, interval, burst, is_per_worker = self.throttle
+        numbers = interval // timedelta.resolution, burst, int(is_per_worker), int(self.is_doubted)
+        return json.dumps([*numbers, self.queue, self.fair_key], separators=(",", ":"))
+
+    def to_row(self, *, is_forwarded: bool) -> dict[str, Any]:
+        job_id = FORWARDED if is_forwarded else self.woken
+        row = {"key": pace_key(self.throttle.key), "job_id": job_id, "owner": self.to_text()}
+        return row | {"expires_at": PACE_EXPIRY}
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
+def read_paces(
+    connection: sa.Connection, tables: Tables, keys: Collection[str], journal: Journal, *, lock: bool
+) -> tuple[dict[str, Pace], datetime]:
+    """
+    The paces of those of the throttles that have waiters, and the database's time if there are any.
+    """
+    query = _reading(tables, database_of(connection.dialect), lock)
+    groups = in_groups(sorted(map(pace_key, keys)))
+    return paces_in([row for group in groups for row in connection.execute(query, {"ids": group}).all()], journal)
+
+
+def paces_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, Pace], datetime]:
+    """
+    `read_paces` for rows of `all_paces`.
+    """
+    kinds = {stored: kind for kind, stored in PACE_KINDS.items()}
+    by_key = {}
+    for row in rows:
+        kind, _, name = row.key.partition(":")
+        by_key[f"{kinds[kind]}:{name}"] = row
+    journal.read(key for key, row in by_key.items() if row.job_id == FORWARDED)
+    paces = {}
+    for key, row in by_key.items():
+        pace = Pace.from_text(key, row.owner)
+        if row.job_id == FORWARDED:
+            entry = journal[key]
+            paces[key] = replace(pace, woken=entry.job_id, floor=int(entry.owner or 0), entry=entry)
+        else:
+            paces[key] = replace(pace, woken=row.job_id)
+    return paces, max((row.moment for row in by_key.values()), default=EARLIEST)
+
+
+def update_pace(connection: sa.Connection, tables: Tables, throttle: Throttle, text: str | None) -> bool:
+    """
+    Write the settings of a job that asks into the pace that has this text. Returns whether they were in doubt.
+    """
+    seen = None if text is None else Pace.from_text(throttle.key, text)
+    if seen is None or (seen.throttle == throttle and not seen.is_doubted):
+        return False
+    keys = tables.keys.c
+    updated = replace(seen, throttle=throttle, is_doubted=False)
+    unchanged = keys.key == pace_key(throttle.key), keys.owner == text  # else the next job writes them
+    connection.execute(sa.update(tables.keys).where(*unchanged).values(owner=updated.to_text()))
+    return seen.is_doubted
+
+
+@built_once
+def all_paces(tables: Tables) -> Query:
+    keys = tables.keys.c
+    is_pace = sa.or_(*(keys.key.like(f"{kind}:%") for kind in PACE_KINDS.values()))
+    return _rows(tables).where(keys.expires_at.between(EARLIEST_PACE_EXPIRY, FAR), is_pace)
+
+
+def _rows(tables: Tables) -> Query:
+    keys = tables.keys.c
+    return sa.select(keys.key, keys.job_id, keys.owner, keys.expires_at, now().label("moment"))
+
+
+@built_once
+def _reading(tables: Tables, database: Database, lock: bool) -> Query:
+    if lock:
+        return database.lock_by_key(_rows(tables), tables.keys, wait=True)
+    return _rows(tables).where(database.among(tables.keys.c.key))
+
+
+@built_once
+def _locking_state(tables: Tables) -> Query:
+    keys = tables.keys.c
+    paces = tables.keys.alias("paces").c
+    pace = sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery()
+    query = _rows(tables).add_columns(keys.count.label("number"), pace.label("pace"))
+    return query.where(keys.key == sa.bindparam("named")).with_for_update()
+
+
+@built_once
+def _setting_state(tables: Tables) -> sa.Update:
+    return sa.update(tables.keys).where(tables.keys.c.key == sa.bindparam("named"))

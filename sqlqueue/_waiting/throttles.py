@@ -1,0 +1,321 @@
+"""
+Parks the jobs that a rate limit or a circuit breaker has refused, and wakes those that are next.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups, now
+from .._database.schema import EARLIEST, Query, Tables, built_once
+from .._driver.states import Reservation, has_lease, is_parked, waits_for
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .._jobs.throttles import BREAKER, Throttle
+from .gate import Blocker, Gate
+from .journal import IDLE_SECONDS
+from .pacer import Alarm, Pacer
+from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, Round, Woken, is_near, next_step, seconds_to_wait
+from .snapshots import SnapshotWatch
+from .throttle_rows import (
+    THROTTLE,
+    Pace,
+    all_paces,
+    key_of_list,
+    list_of,
+    pace_key,
+    paces_in,
+    read_paces,
+    read_states,
+    state_key,
+)
+from .waiters import waiters_in_turn
+from .waiting_lists import WaitingLists
+
+__all__ = ["Throttles"]
+
+LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether a deploy has changed anything
+
+
+class Throttles(Gate):
+    """
+    Jobs ask a throttle when they start, and not at their claim: outer middleware may decide that they need no permit.
+
+    So it is their settlement that parks them. They are woken in *rounds*, which an alarm or the repair begins.
+    """
+
+    kind = THROTTLE
+
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+    ) -> None:
+        super().__init__(connection, tables, watch, pacer)
+        self.alarms: dict[str, Alarm] = {}
+        """The alarms to set after the commit."""
+        self.ended_alarms: list[Alarm] = []
+        self._lists = WaitingLists(connection, tables)
+        self._keys: set[str] = set()
+        self._stored: dict[str, Pace] = {}
+        self._paces: dict[str, Pace] = {}
+        self._moment = EARLIEST
+        self._room: int | None = None
+
+    def remove(self, ending: Ending) -> Iterable[str]:
+        key = key_of_list(ending.waited_for)
+        if key is None:
+            return ()
+        self._lists.discard(list_of(key), ending)
+        return (key,)
+
+    def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
+        keys = left - self._keys
+        self._keys |= keys
+        self._lists.lock({list_of(key) for key in keys}, exist=len(keys) == 1)  # with one key the order cannot matter
+        paces, moment = read_paces(self._connection, self._tables, keys, self._journal, lock=True)
+        self._moment = max(self._moment, moment)
+        self._stored |= paces
+        self._paces |= paces
+
+    def park(self, job: Delivery, throttle: Throttle) -> None:
+        """
+        Park a job that a throttle has refused. Its key must be locked.
+        """
+        key = throttle.key
+        self._lists.add(list_of(key), job)
+        self.blocked[list_of(key)].append(job.id)
+        pace = self._paces.get(key)
+        self._paces[key] = Pace.begin(throttle, job) if pace is None else pace.joined_by(job)
+        if key not in self._stored:
+            self.alarms[key] = Alarm(throttle, 0.0, None)
+        else:
+            delay = 0.0 if throttle.is_per_worker else BACKUP_DELAY
+            self.alarms[key] = Alarm(throttle, delay, self._stored[key].woken, is_backup=True)
+
+    def ring(self, room: int) -> None:
+        """
+        Make the transaction a round for all its keys.
+
+        Args:
+            room: how many jobs the worker can take for each of its own rates.
+        """
+        self._room = room
+
+    def successors(self, *, is_repair: bool = False) -> dict[int, str]:
+        """
+        The waiters for the next permits, if this is a round.
+        """
+        pacer = self._pacer
+        if pacer is None or not (is_repair or self._room is not None):
+            return {}
+        alarms = {key: alarm for key in self._keys if (alarm := pacer.alarm_of(key)) is not None}
+        self.ended_alarms += alarms.values()
+        paces = {}
+        for key, pace in self._paces.items():
+            own_woken = alarms[key].woken if key in alarms else None
+            if pace.throttle.is_per_worker:
+                paces[key] = replace(pace, woken=own_woken)
+            elif is_repair or own_woken == pace.woken:  # otherwise another worker has taken over
+                paces[key] = pace
+        planned = self._read_planned(paces, pacer.worker)
+        doubted = pacer.doubts(_long_waits(paces, planned, self._moment)) if is_repair else set()
+        last_woken = self._read_jobs({pace.woken for pace in paces.values() if pace.woken is not None})
+        found: dict[int, str] = {}
+        for key, pace in paces.items():
+            alarm = alarms.get(key) or Alarm(pace.throttle, 0.0, pace.woken)
+            last = last_woken.get(pace.woken or 0)
+            ids = self._round(pacer, pace, alarm, planned[key], last, is_doubted=pace.throttle in doubted)
+            found |= dict.fromkeys(ids, key)
+        return found
+
+    def _round(
+        self, pacer: Pacer, pace: Pace, alarm: Alarm, planned: datetime, last: sa.Row[Any] | None, *, is_doubted: bool
+    ) -> list[int]:
+        """
+        Choose the waiters of one throttle to wake, and its next alarm.
+        """
+        throttle = pace.throttle
+        key = throttle.key
+        heads = self._lists.first(list_of(key), 1, pace.floor)
+        is_served = bool(heads) and pacer.serves(heads[0].name, heads[0].queue)
+        alarm = alarm._replace(throttle=throttle, woken=pace.woken, is_backup=False)
+        if not heads and pace.is_doubted and last is not None and (last.is_due or last.has_lease):
+            self.alarms[key] = alarm._replace(delay=PATIENCE)
+        if not heads or (throttle.is_per_worker and not is_served):
+            return []
+        if throttle.is_per_worker and self._room is None and pacer.worker is not None:  # see `Pacer.for_claim`
+            self.alarms[key] = alarm._replace(delay=0.0)
+            return []
+        if is_doubted and is_served:
+            pace = self._paces[key] = replace(pace, is_doubted=True)
+
+        now = pacer.clock()
+        step = next_step(pace, planned, self._moment, _state_of(last, heads[0]), last=alarm.last, now=now)
+        self.alarms[key] = alarm._replace(delay=step.again_in)
+        if not step.permits:
+            return []
+        permits = step.permits
+        delay = step.again_in
+        if throttle.is_per_worker and self._room is not None and permits > self._room:
+            permits = self._room
+            delay = 0.0
+        size = pacer.registry.chunk_sizes.get(heads[0].name, 1)  # a chunk needs one permit
+        count = min(permits, max(MAX_WOKEN // size, 1)) * size
+        waiters = heads if count == 1 else self._lists.first(list_of(key), count, pace.floor)
+        ids, fair_key = self._in_turn(pace, waiters, alarm.fair_key)
+        if ids:
+            self.alarms[key] = Alarm(throttle, delay, ids[-1], Round(now, permits, planned), fair_key)
+            self._paces[key] = replace(pace, woken=None if throttle.is_per_worker else ids[-1])
+        return ids
+
+    def _in_turn(self, pace: Pace, waiters: Sequence[sa.Row[Any]], after: str | None) -> tuple[list[int], str | None]:
+        """
+        The ids of the waiters whose turn it is in place of these first ones, and the fair key of the last.
+
+        Fair keys take turns within the highest priority.
+        """
+        ids = [row.id for row in waiters]
+        if not pace.has_several_fair_keys or not waiters or waiters[0].priority != waiters[-1].priority:
+            return ids, after
+        name = list_of(pace.throttle.key)
+        lane = waiters[0].queue, waiters[0].priority
+        ids, last = waiters_in_turn(self._connection, self._tables, name, ids, lane=lane, had_turn=after)
+        self._lists.offer(name, ids, waiters[0].priority)
+        return ids, last
+
+    def _read_planned(self, paces: Mapping[str, Pace], worker: str | None) -> dict[str, datetime]:
+        rows = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
+        states = read_states(self._connection, self._tables, set(rows.values()))
+        return {key: states[row] for key, row in rows.items()}
+
+    def _read_jobs(self, ids: Set[int]) -> dict[int, sa.Row[Any]]:
+        query = _jobs(self._tables, self._database)
+        groups = in_groups(sorted(ids))
+        return {row.id: row for group in groups for row in self._connection.execute(query, {"ids": group}).all()}
+
+    def flush(self, woken: Set[int]) -> None:
+        table = self._tables.keys
+        empty = self._lists.flush(woken)
+        ended = []
+        changed = []
+        for key, pace in self._paces.items():
+            stored = self._stored.get(key)
+            # A doubt has to last until the job that was woken for it has asked.
+            if list_of(key) in empty and not (pace.is_doubted and key in self.alarms):
+                ended.append(pace_key(key))
+                self.alarms.pop(key, None)
+                if pace.entry is not None:
+                    self._journal.drop(key)
+                continue
+            row = pace.to_row(is_forwarded=self._journal_keeps(key, pace))
+            if stored is None or row != stored.to_row(is_forwarded=stored.entry is not None):
+                changed.append(row)
+        for keys in in_groups(sorted(ended)):
+            self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
+        if changed:
+            self._database.insert_missing(self._connection, table, changed, update=("job_id", "owner"))
+        self._journal.flush()
+
+    def _journal_keeps(self, key: str, pace: Pace) -> bool:
+        """
+        Put the changing part of a pace into the journal, or take it out. Returns whether it is there.
+        """
+        entry = pace.entry
+        if not self._watch.forwards(pace_key(key), entry):
+            if entry is not None:
+                self._journal.drop(key)
+            return False
+        floor = str(self._lists.floor(list_of(key), pace.floor))
+        if entry is None or (entry.job_id, entry.owner) != (pace.woken, floor) or entry.age > IDLE_SECONDS / 3:
+            self._journal.put(key, pace.woken, floor)
+        return True
+
+    @staticmethod
+    def in_use(tables: Tables) -> Query:
+        return all_paces(tables)
+
+    @staticmethod
+    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        return tables.keys, WaitingLists.lock_rows([list_of(key) for key in keys])
+
+    def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
+        """
+        The throttles that have a permit, those that this worker doubts, and its own rates for which it has no alarm.
+        """
+        pacer = self._pacer
+        if pacer is None:
+            return {}
+        paces, moment = paces_in(self._connection.execute(all_paces(self._tables)).all(), self._journal)
+        planned = self._read_planned(paces, pacer.worker)
+        doubted = pacer.doubts(_long_waits(paces, planned, moment))
+        found = {}
+        for key, pace in paces.items():
+            throttle = pace.throttle
+            if throttle.is_per_worker and (pacer.viewpoint is None or (pacer.worker and pacer.alarm_of(key))):
+                continue
+            if throttle in doubted or is_near(throttle, seconds_to_wait(throttle, planned[key], moment)):
+                found[key] = pace.woken or 0
+            if len(found) == MAX_IDS_PER_STATEMENT:
+                break
+        return found
+
+    def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
+        key = key_of_list(Reservation.of(row).holder)
+        if not is_parked or key is None:
+            return None
+        is_breaker = key.startswith(BREAKER)
+        reason = "its circuit breaker has paused it" if is_breaker else "its rate limit is reached"
+        paces, moment = read_paces(self._connection, self._tables, [key], self._journal, lock=False)
+        if key not in paces:
+            return Blocker(reason, None)
+        throttle = paces[key].throttle
+        details = _describe(throttle, shows_keys=shows_keys)
+        planned = self._read_planned(paces, None)[key]
+        if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
+            at = planned - (throttle.burst - 1) * throttle.interval
+            details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
+        return Blocker(f"{reason}: {details}", None)
+
+
+def _long_waits(paces: Mapping[str, Pace], planned: Mapping[str, datetime], moment: datetime) -> dict[Throttle, float]:
+    shared = {key: pace.throttle for key, pace in paces.items() if not pace.throttle.is_per_worker}
+    waits = {throttle: seconds_to_wait(throttle, planned[key], moment) for key, throttle in shared.items()}
+    return {throttle: wait for throttle, wait in waits.items() if wait > LONG_WAIT}
+
+
+def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> Woken:
+    if woken is None:
+        return Woken.ENDED
+    if woken.is_due:  # a more urgent job may get a slot although that one does not
+        return Woken.UNCLAIMED if woken.priority >= head.priority else Woken.UNDER_WAY
+    is_back = woken.is_parked and key_of_list(woken.holder) is not None
+    return Woken.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else Woken.ENDED
+
+
+def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
+    seconds = throttle.interval.total_seconds()
+    if throttle.kind == BREAKER:
+        settings = f"a pause of {seconds:,.10g} s"
+    elif seconds < 1:
+        rounded = float(f"{1 / seconds:.4g}")  # the interval was rounded up to a microsecond
+        settings = f"{rounded:,.10g} starts a second"
+    else:
+        settings = f"one start every {seconds:,.10g} s"
+    if throttle.is_per_worker:
+        return f"{settings} on each worker"
+    job, _, key = throttle.key.partition(":")[2].partition("/")
+    if job:
+        return f"{settings} for {job}"
+    return f"{settings} for the key {key}" if shows_keys and not key.startswith("sha256:") else settings
+
+
+@built_once
+def _jobs(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs
+    states = (jobs.c.available_at <= now()).label("is_due"), is_parked(jobs).label("is_parked")
+    query = sa.select(jobs.c.id, jobs.c.priority, waits_for(jobs).label("holder"), has_lease(jobs).label("has_lease"))
+    return by_primary_key(query.add_columns(*states).where(database.among(jobs.c.id)), jobs)

@@ -1,0 +1,93 @@
+"""
+The waiters of throttles and of replaced jobs.
+
+A list is stored like a limit of one whose slot is free: see `limit_rows.py`. So if only workers of releases 0.3 to 0.5
+are left, their repair wakes these jobs, although they know nothing of what the jobs wait for.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence, Set
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, in_groups, lock_or_insert
+from .._database.schema import Tables
+from .._driver.states import PARKED
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .limit_rows import HAS_WAITING, LOCK, locking_limits
+from .waiters import first_waiters, rank_of, waiter_key
+
+__all__ = ["WaitingLists"]
+
+
+class WaitingLists:
+    """
+    The lists that one transaction has locked. The name of a list is also what its jobs are parked for.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables) -> None:
+        self._connection = connection
+        self._tables = tables
+        self._database = database_of(connection.dialect)
+        self._locked: set[str] = set()
+        self._added: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        """By list, the keys and job ids of new waiters."""
+        self._heads: dict[str, dict[int, str]] = {}
+        """By list, the job ids and keys of the waiters that were read. One more is read than is woken."""
+        self._obsolete: set[str] = set()
+
+    @staticmethod
+    def lock_rows(names: Collection[str]) -> list[dict[str, Any]]:
+        return [{"key": name + LOCK, "count": 1, "owner": HAS_WAITING, "expires_at": PARKED} for name in sorted(names)]
+
+    def lock(self, names: Set[str], *, exist: bool = False) -> None:
+        locking = locking_limits(self._tables, self._database)
+        lock_or_insert(self._connection, self._tables.keys, locking, self.lock_rows(names - self._locked), exist=exist)
+        self._locked |= names
+
+    def add(self, name: str, job: Delivery) -> None:
+        self._added[name][waiter_key(name, job.priority, job.id)] = job.id
+
+    def discard(self, name: str, ending: Ending) -> None:
+        self._obsolete.add(waiter_key(name, ending.priority, ending.id))
+
+    def first(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
+        """
+        The first waiters, by priority and id. The rows have `id`, `name`, `queue` and `priority`.
+        """
+        rows, stale = first_waiters(self._connection, self._tables, name, count + 1, floor=floor, with_names=True)
+        self._obsolete.update(stale)
+        self._heads[name] = {row.id: row.key for row in rows}
+        return rows[:count]
+
+    def offer(self, name: str, ids: Iterable[int], priority: int) -> None:
+        """
+        Name waiters that may be woken although `first` has not returned them.
+        """
+        self._heads[name].update({id: waiter_key(name, priority, id) for id in ids})
+
+    def floor(self, name: str, before: int) -> int:
+        """
+        A rank below which no job waits, given the one that held before this transaction.
+        """
+        read = [rank_of(key) for key in self._heads[name].values()] if name in self._heads else [before]
+        return min([*read, *map(rank_of, self._added.get(name, ()))], default=before)
+
+    def flush(self, woken: Set[int]) -> set[str]:
+        """
+        Write the changes. Returns the lists that are empty, and thus deleted.
+        """
+        for name in self._locked - self._added.keys() - self._heads.keys():
+            self.first(name, 0)
+        empty = {name for name, head in self._heads.items() if head.keys() <= woken and name not in self._added}
+        self._obsolete.update(name + LOCK for name in empty)
+        self._obsolete.update(key for head in self._heads.values() for id, key in head.items() if id in woken)
+        for keys in in_groups(sorted(self._obsolete)):
+            self._connection.execute(self._database.delete_by_key(self._tables.keys), {"ids": keys})
+        if rows := [{"key": key, "job_id": id} for added in self._added.values() for key, id in added.items()]:
+            self._database.insert_missing(self._connection, self._tables.keys, rows)
+        return empty
