@@ -197,6 +197,8 @@ class Database(ABC):
     """A lookup reads every version of its row that an old snapshot keeps alive."""
     has_old_snapshots: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
+    locks_duplicates: ClassVar[bool] = False
+    """An INSERT that finds its key taken keeps a shared lock on that row. See `turnstile.py`."""
 
     # --- connections --------------------------------------------------------------------------------------------------
 

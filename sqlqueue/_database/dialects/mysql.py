@@ -44,7 +44,7 @@ from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
-__all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index"]
+__all__ = ["NOWAIT", "MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index", "try_lock"]
 
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group
 # Replication.
@@ -64,6 +64,7 @@ class MySQL(Database):
     driver = package = "pymysql"
     poll_max = 0.3
     has_old_snapshots = True
+    locks_duplicates = True
     may_lack_named_locks = True
     grant_advice = "grant it PROCESS and CONNECTION_ADMIN (on MariaDB: CONNECTION ADMIN)"
     tls_example = "ssl_ca=/path/to/ca.pem"
@@ -294,9 +295,10 @@ class MySQL(Database):
 
         INSERT IGNORE would swallow other errors, and ON DUPLICATE KEY UPDATE reports one row either way.
         """
-        _try_lock(connection, table, values, shared=True)
+        try_lock(connection, table, values, shared=True)
         try:
-            connection.execute(sa.insert(table).values(dict(values)))
+            # inline: without it SQLAlchemy asks MariaDB to return a key that is given as an expression.
+            connection.execute(sa.insert(table).values(dict(values)).inline())
         except IntegrityError as error:
             if kind_of(error) is not ErrorKind.DUPLICATE:
                 raise
@@ -350,12 +352,16 @@ class MySQL(Database):
         deadlock.
         """
         (key,) = table.primary_key.columns
-        _try_lock(connection, table, values, shared=False)
-        connection.execute(mysql.insert(table).values(dict(values)).on_duplicate_key_update({key.name: key}))
+        try_lock(connection, table, values, shared=False)
+        insert = mysql.insert(table).values(dict(values)).inline()
+        connection.execute(insert.on_duplicate_key_update({key.name: key}))
         return False
 
 
-def _try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, Any], *, shared: bool) -> None:
+def try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, Any], *, shared: bool) -> None:
+    """
+    Inside `without_waiting`, lock the row with this primary key or fail at once.
+    """
     if NOWAIT in connection.info:
         (key,) = table.primary_key.columns
         query = sa.select(key).where(key == values[key.name]).with_for_update(read=shared, nowait=True)

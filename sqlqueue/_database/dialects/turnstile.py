@@ -1,0 +1,171 @@
+"""
+Lets one transaction at a time take a unique key on InnoDB.
+
+An INSERT that meets a row locks it in shared mode. If that row has been deleted or has expired, the transaction then
+needs it exclusively, and two that do so are a deadlock. The turnstile is a named lock that is held from the INSERT
+until the key is taken or known to be a duplicate. It is not held until the commit, so duplicates still share the row.
+
+It only prevents deadlocks. The row's lock keeps the key unique, so a push may always go on without the turnstile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import sqlalchemy as sa
+
+from .. import database_of
+from .base import driver_connection, text
+from .mysql import NOWAIT, try_lock
+from .orphans import NOT_SUPPORTED
+
+__all__ = ["Turnstile", "note_locked", "turnstile_for"]
+
+MAX_WAIT = 3
+"""Seconds to wait at the turnstile. InnoDB cannot see this wait, so it finds a deadlock that includes it this late."""
+MAX_WAIT_WITH_KEYS = 1
+"""The same for a transaction that has locked other keys, which makes a deadlock likelier. MySQL takes whole seconds."""
+IS_USABLE = "sqlqueue_turnstile"
+REFUSALS = (NOT_SUPPORTED, 1105)  # the second is that of Percona XtraDB Cluster's strict mode
+
+# Named locks are global to the server, and a name has at most 64 characters.
+_NAME = "CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, DATABASE()), :in_table, :{}), 224))"
+_ACQUIRE = f"GET_LOCK({_NAME.format('entering')}, LEAST(:max_wait, @@innodb_lock_wait_timeout))"
+_RELEASE = f"RELEASE_LOCK({_NAME.format('leaving')})"
+_RELEASE_PREVIOUS = f"RELEASE_LOCK({_NAME.format('previous')})"
+
+_locked_keys: WeakKeyDictionary[sa.RootTransaction, set[str]] = WeakKeyDictionary()
+
+
+class Turnstile:
+    """
+    The turnstiles of a table's keys, of which a connection holds at most one.
+    """
+
+    def __init__(self, connection: sa.Connection, table: sa.Table) -> None:
+        self._connection = connection
+        self._table = table
+        self._current: str | None = None
+        self._previous: str | None = None
+
+    def enter(self, key: str) -> str | sa.TextClause:
+        """
+        Return the value to insert for a key. The INSERT then leaves the last key's turnstile and waits at this one's,
+        which takes no round trip.
+        """
+        connection = self._connection
+        if not _is_usable(connection):
+            return key
+        locked = _locked_by(connection)
+        if key in locked:  # whoever is in the turnstile may be waiting for this transaction
+            self.leave()
+            return key
+        max_wait = MAX_WAIT_WITH_KEYS if locked else MAX_WAIT
+        locked.add(key)
+        if NOWAIT in connection.info:
+            self._enter_at_once(key)
+            return key
+        self._previous = self._current
+        self._current = key
+        calls = _ACQUIRE
+        values = {"entering": key, "max_wait": max_wait}
+        if self._previous is not None:
+            calls = f"{_RELEASE}, {_ACQUIRE}"
+            values["leaving"] = self._previous
+        return self._bound(f"IF(CONCAT_WS('', {calls}) = '', :entering, :entering)", **values)
+
+    def leave(self) -> None:
+        """
+        Release the named lock. If that fails, discard the connection, because a rollback would not release it.
+        """
+        if self._current is None:
+            return
+        if self._previous is None:
+            statement = self._bound(f"SELECT {_RELEASE}", leaving=self._current)
+        else:  # the INSERT that was to release the previous one may have failed before it did
+            both = f"SELECT {_RELEASE}, {_RELEASE_PREVIOUS}"
+            statement = self._bound(both, leaving=self._current, previous=self._previous)
+        try:
+            self._connection.execute(statement).close()
+        except BaseException as error:
+            self._connection.invalidate(error)
+            raise
+        self._current = None
+        self._previous = None
+
+    def _enter_at_once(self, key: str) -> None:
+        """
+        Enter without waiting. If the turnstile is occupied, lock the row exclusively or fail.
+
+        This takes a statement of its own, because the row is locked before the INSERT here.
+        """
+        self.leave()
+        self._current = key
+        if not self._connection.scalar(self._bound(f"SELECT {_ACQUIRE}", entering=key, max_wait=0)):
+            try_lock(self._connection, self._table, {"key": key}, shared=False)
+
+    def _bound(self, sql: str, **values: Any) -> sa.TextClause:
+        schema = self._connection.schema_for_object(self._table)
+        clause: sa.TextClause = text(sql).bindparams(in_schema=schema, in_table=self._table.name, **values)
+        return clause
+
+
+@contextmanager
+def turnstile_for(connection: sa.Connection, table: sa.Table) -> Iterator[Turnstile]:
+    """
+    Take keys of this table inside the block. Where no turnstile is needed or possible, it sends nothing.
+    """
+    turnstile = Turnstile(connection, table)
+    try:
+        yield turnstile
+    except BaseException:
+        with suppress(Exception):  # the caller needs the first error
+            turnstile.leave()
+        raise
+    turnstile.leave()
+
+
+def note_locked(connection: sa.Connection, keys: Iterable[str]) -> None:
+    """
+    Record that this transaction has locked the rows of these keys, so that it skips their turnstiles.
+    """
+    if database_of(connection.dialect).locks_duplicates:
+        _locked_by(connection).update(keys)
+
+
+def _locked_by(connection: sa.Connection) -> set[str]:
+    transaction = connection.get_transaction() or connection.begin()  # as the next statement would
+    return _locked_keys.setdefault(transaction, set())
+
+
+def _is_usable(connection: sa.Connection) -> bool:
+    if not database_of(connection.dialect).locks_duplicates:
+        return False
+    if IS_USABLE not in connection.info:
+        connection.info[IS_USABLE] = _is_direct(connection) and _has_named_locks(connection)
+    return bool(connection.info[IS_USABLE])
+
+
+def _is_direct(connection: sa.Connection) -> bool:
+    """
+    Whether there is no pooling proxy, which makes up the id that it gives at login.
+
+    It would pin the connection to one session as soon as it saw GET_LOCK in a statement.
+    """
+    login_id = getattr(driver_connection(connection), "thread_id", None)
+    if not callable(login_id):
+        return False
+    return bool(connection.scalar(text("SELECT CONNECTION_ID() = :id"), {"id": login_id()}))
+
+
+def _has_named_locks(connection: sa.Connection) -> bool:
+    try:
+        connection.exec_driver_sql("SELECT GET_LOCK('sqlqueue probe', 0), RELEASE_LOCK('sqlqueue probe')").close()
+    except sa.exc.DBAPIError as error:
+        if error.orig is None or not error.orig.args or error.orig.args[0] not in REFUSALS:
+            raise
+        return False
+    return True
