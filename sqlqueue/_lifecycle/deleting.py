@@ -12,6 +12,7 @@ from collections.abc import Sequence
 import sqlalchemy as sa
 
 from .._database import database_of
+from .._database.dialects.turnstile import note_locked
 from .._database.schema import Tables
 from .._driver.states import is_unstarted
 from .._jobs.endings import Ending
@@ -78,6 +79,8 @@ class _Deletion(Transition):
         keys = self.tables.keys.c
         for ending in endings:
             self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == ending.id))
+        if self._key is not None:
+            note_locked(self.connection, [self._key])
         return FreedKeys()
 
     def _record_children(self, endings: Sequence[Ending]) -> None:

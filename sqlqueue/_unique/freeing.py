@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
+from .._database.dialects.turnstile import note_locked
 from .._database.schema import Query, Tables, built_once
 from .._driver.edit import clear_unique_keys
 from .._driver.states import fence
@@ -98,6 +99,7 @@ def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: in
     keys = tables.keys.c
     plan = database_of(connection.dialect).plan_comment()
     ours = (keys.key == key, keys.job_id == id)
+    note_locked(connection, [key])
     if connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
         return True
     return connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan)).rowcount > 0
