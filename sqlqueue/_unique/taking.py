@@ -16,6 +16,7 @@ import sqlalchemy as sa
 
 from .._database import after, database_of, in_groups, microseconds, now
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from .._database.dialects.turnstile import Turnstile, turnstile_for
 from .._database.schema import Query, Tables, built_once
 from .._driver.states import is_unstarted
 from .._jobs.options import PushOptions
@@ -120,9 +121,10 @@ def reserve_keys(
     if not one_by_one:
         for group in in_groups(sorted(keys)):
             free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
-    for key in sorted(set(keys) - free):
-        if not find_owner(connection, tables, key, replacing=key in replacing).alive:
-            free.add(key)
+    with turnstile_for(connection, tables.keys) as turnstile:
+        for key in sorted(set(keys) - free):
+            if not _take_key(connection, tables, key, turnstile, replacing=key in replacing).alive:
+                free.add(key)
     return free
 
 
@@ -134,10 +136,17 @@ def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing
         replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes
             it.
     """
+    with turnstile_for(connection, tables.keys) as turnstile:
+        return _take_key(connection, tables, key, turnstile, replacing=replacing)
+
+
+def _take_key(
+    connection: sa.Connection, tables: Tables, key: str, turnstile: Turnstile, *, replacing: bool
+) -> KeyOwner:
     database = database_of(connection.dialect)
     insert = database.insert_or_lock if replacing else database.insert_if_absent
     for _ in range(KEY_ROUNDS):
-        if insert(connection, tables.keys, {"key": key}):
+        if insert(connection, tables.keys, {"key": turnstile.enter(key)}):
             return KeyOwner(key)
         if (owner := _read_key(connection, tables, key, replacing)) is None:
             continue  # the key has changed between the statements
@@ -212,16 +221,18 @@ def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int
     """
     database = database_of(connection.dialect)
     ends = None if kept_for is None else after(kept_for)
-    for _ in range(KEY_ROUNDS):
-        if database.insert_if_absent(connection, tables.keys, {"key": key, "expires_at": ends}):
-            return True
-        expired = connection.execute(_look_whether_expired(tables, database.has_old_snapshots), {"taken": key}).scalar()
-        if expired is None:
-            continue  # it was swept between the two statements
-        if not expired:
-            return False
-        if connection.execute(_take_again(tables).values(expires_at=ends), {"taken": key}).rowcount:
-            return True
+    looking = _look_whether_expired(tables, database.has_old_snapshots)
+    with turnstile_for(connection, tables.keys) as turnstile:
+        for _ in range(KEY_ROUNDS):
+            if database.insert_if_absent(connection, tables.keys, {"key": turnstile.enter(key), "expires_at": ends}):
+                return True
+            expired = connection.execute(looking, {"taken": key}).scalar()
+            if expired is None:
+                continue  # it was swept between the two statements
+            if not expired:
+                return False
+            if connection.execute(_take_again(tables).values(expires_at=ends), {"taken": key}).rowcount:
+                return True
     raise LockTimeout("the key changed at every try; nothing was written, try again")
 
 

@@ -242,6 +242,8 @@ def test_a_push_is_one_statement(engine: Engine, send_invoice: Job[[int], None])
 
 
 def test_a_push_with_a_key_is_at_most_four_statements_and_no_savepoint(engine: Engine, send_invoice: Job[[int], None]) -> None:
+    with engine.begin() as connection:
+        send_invoice.options(unique="first").push(connection, 1)  # the first key on a connection asks for named locks
     for _ in ("new", "held"):
         with Session(engine) as session, session.begin():
             session.connection()
@@ -252,9 +254,12 @@ def test_a_push_with_a_key_is_at_most_four_statements_and_no_savepoint(engine: E
 
 
 def test_a_new_key_is_one_statement_where_one_can_write_to_two_tables(engine: Engine, send_invoice: Job[[int], None]) -> None:
+    with engine.begin() as connection:
+        send_invoice.options(unique="first").push(connection, 1)  # the first key on a connection asks for named locks
     with engine.begin() as connection, statements(engine) as sent:
         send_invoice.options(unique="one").push(connection, 1)
-    assert len(sent) == (1 if database_of(engine.dialect).writes_two_tables else 3)
+    server = database_of(engine.dialect)
+    assert len(sent) == (1 if server.writes_two_tables else 4 if server.locks_duplicates else 3)
 
 
 def test_pending_objects_stay_pending(engine: Engine, queue: Queue, send_invoice: Job[[int], None]) -> None:

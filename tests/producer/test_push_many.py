@@ -166,6 +166,8 @@ def test_jobs_with_keys_are_written_one_by_one_and_all_others_together(engine: E
         assert queue.push_many(connection, [*alike(send_invoice, 700), *keyed]) == 703
         connection.rollback()
     reserving = 1 if database_of(engine.dialect).writes_two_tables else 3
+    if database_of(engine.dialect).locks_duplicates:
+        reserving += 2 + 1  # the connection's first key asks for named locks, and the last one is released
     assert len(sent) == reserving + 1 + 2 + 3 + 1  # the keys, the clock, the 700, the three, and their ids into the keys
 
 

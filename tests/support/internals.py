@@ -556,3 +556,9 @@ def replace_build_tables(monkeypatch: pytest.MonkeyPatch, build: Callable[..., T
 def waiting_step_records():
     """How many finished steps of this process wait for a shared statement."""
     return sum(len(recorder._waiting) for recorder in step_recorder._recorders.values())
+
+
+def set_turnstile_wait(monkeypatch: pytest.MonkeyPatch, seconds: int, *, with_keys: int) -> None:
+    """Let a push on InnoDB wait so long for another one that is taking the same unique key."""
+    monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT", seconds)
+    monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT_WITH_KEYS", with_keys)

@@ -432,26 +432,31 @@ def test_a_replacement_wakes_a_worker_that_waits_for_the_old_due_time(engine: En
 def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNumber) -> None:
     """Of a new key, of a job that waits, of one that runs."""
     server = database_of(engine.dialect)
-    expected = (1, 6, 7) if server.writes_two_tables else (4, 7, 6) if server.has_old_snapshots else (3, 4, 5)
+    expected = (1, 6, 7) if server.writes_two_tables else (5, 8, 7) if server.has_old_snapshots else (3, 4, 5)
     replacing = job.options(on_conflict="replace")
     costs = []
     for state in ("new", "waiting", "running"):
         if state == "running":
             queue.claim()
-        with engine.begin() as connection, statements(engine) as sent:
-            replacing.push(connection, 1)
+        with engine.begin() as connection:
+            queue.once(connection, state)  # the first key on a connection asks for named locks
+            with statements(engine) as sent:
+                replacing.push(connection, 1)
         costs.append(len(sent))
     costs[1] -= 2  # versions 2 and 3 of the tables, once for a process
     assert tuple(costs) == expected
 
 
 def test_what_a_keyed_push_costs_however_the_key_is_held(engine: Engine, queue: Queue, job: JobOfNumber) -> None:
-    one_statement = database_of(engine.dialect).writes_two_tables
+    server = database_of(engine.dialect)
+    expected = 1 if server.writes_two_tables else 4 if server.locks_duplicates else 3
+    with engine.begin() as connection:
+        queue.once(connection, "first")  # the first key on a connection asks for named locks
     ways: list[dict[str, Any]] = [{}, {"unique_for": 60}, {"unique_until": "started"}, {"unique_until": "started", "unique_for": 60}]
     for number, options in enumerate(ways):
         with engine.begin() as connection, statements(engine) as sent:
             assert job.options(unique=f"key {number}", **options).push(connection, 1).created
             written = len(sent)
             assert not job.options(unique=f"key {number}", **options).push(connection, 1).created
-        assert written == (1 if one_statement else 3)
+        assert written == expected
         assert len(sent) - written <= 4

@@ -143,11 +143,14 @@ async def test_it_has_an_asynchronous_twin(database: Database, engine: Engine, q
 
 
 def test_it_costs_a_statement_the_first_time(engine: Engine, queue: Queue) -> None:
+    releases = 1 if database_of(engine.dialect).locks_duplicates else 0
+    with engine.begin() as connection:
+        queue.once(connection, "first")  # the first key on a connection asks for named locks
     with engine.begin() as connection, statements(engine) as sent:
         assert queue.once(connection, "a")
-        assert len(sent) == 1
+        assert len(sent) == 1 + releases
         assert not queue.once(connection, "a")
-        assert len(sent) == 3
+        assert len(sent) == 3 + releases
 
 
 # --- callers at the same time -------------------------------------------------------------------------------------------
