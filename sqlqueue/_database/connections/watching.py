@@ -26,6 +26,7 @@ from ..._patches.listeners import listen_first
 from ..._patches.pools import ShrinkingPool, copies_of
 from ..._telemetry.logs import log
 from ...errors import JobTimeout
+from ..dialects.poolers import POOLED
 from ..dialects.server_sessions import mark_session
 from ..dialects.urls import database_of, has_server
 from ..errors import first_line
@@ -55,7 +56,7 @@ def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     if not has_server(engine.url):
         return engine
-    marker = _Marker(engine.dialect)
+    marker = _Marker(engine)
     owner = secrets.token_hex(16)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
@@ -127,7 +128,7 @@ def _watched_checkout(check_out: Callable[[sa.Engine], sa.PoolProxiedConnection]
 
 
 def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
-    marker = _Marker(engine.dialect)
+    marker = _Marker(engine)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
         if abandoned_marks:
@@ -201,18 +202,25 @@ class _Marker:
     Marks the sessions of one engine, until it finds that they cannot be marked.
     """
 
-    def __init__(self, dialect: sa.Dialect) -> None:
-        self._dialect = dialect
+    def __init__(self, engine: sa.Engine) -> None:
+        self._dialect = engine.dialect
+        self._keeps_connections = not isinstance(engine.pool, sa.NullPool)
+        self._has_probed = False
         self.is_pooled = False
 
     def mark(self, record: ConnectionPoolEntry, owner: str) -> None:
         connection = record.dbapi_connection
         before = record.info.get(SESSION)
         record.info[SESSION] = None
+        self.is_pooled |= record.info.get(POOLED, False)
         if self.is_pooled or connection is None:
             return
+        is_known = before is not None or POOLED in record.info
+        # Without a pool, each job would pay for the probe.
+        probes = not is_known and (self._keeps_connections or not self._has_probed)
         try:
-            session = mark_session(connection, self._dialect, owner, before)
+            session = mark_session(connection, self._dialect, owner, before, probes=probes)
+            self._has_probed = True
             record.info[SESSION] = session
             self.is_pooled = session is None
         except Exception as error:

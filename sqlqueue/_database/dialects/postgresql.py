@@ -9,7 +9,7 @@ import os
 import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from typing import Any, ClassVar
 
@@ -43,6 +43,7 @@ from .base import (
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
+from .poolers import POOLED, is_behind_pooler
 
 __all__ = [
     "AMONG_IDS",
@@ -77,7 +78,6 @@ SETTINGS = {
     "jit": "off",
     "default_transaction_isolation": "read committed",  # autocommit has no BEGIN to say so
 }
-POOLED = "sqlqueue_pooled"
 OLD_SNAPSHOT = 10_000  # its age in transactions
 # The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which
 # doubles its time.
@@ -499,15 +499,10 @@ def prepare_nothing_behind_a_pooler(connection: Any, record: Any) -> None:
     """
     Detect a pooler, and turn prepared statements off behind it.
 
-    The next session may lack the prepared statement, or have another one under the same name. A pooler is recognized by
-    the process id that it makes up at login.
+    The next session may lack the prepared statement, or have another one under the same name.
     """
-    with closing(connection.cursor()) as cursor:
-        cursor.execute("SELECT pg_backend_pid()")
-        (answering,) = cursor.fetchone()
-    connection.commit()
     driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
-    record.info[POOLED] = answering != driver.info.backend_pid
+    record.info[POOLED] = is_behind_pooler(connection, driver.info.backend_pid)
     if record.info[POOLED]:
         driver.prepare_threshold = None
 

@@ -2,7 +2,7 @@
 Finds the server's session behind a connection, asks what it is doing, and ends it.
 
 A session is marked once, with a named lock that lasts as long as the session. Only a session that is proved to be the
-wanted one is ever ended. Behind a pooler nothing is marked: it gives each transaction to another session.
+wanted one is ever ended. Behind a pooler nothing is marked: it may give a statement to another session.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .orphans import NOT_SUPPORTED, kill
+from .poolers import is_behind_pooler
 from .process_list import list_sessions
 
 __all__ = ["Activity", "ServerSession", "activity_of", "end_session", "mark_session", "sessions_of"]
@@ -45,16 +46,19 @@ class Activity(Enum):
 
 
 def mark_session(
-    connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None
+    connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None, *, probes: bool = True
 ) -> ServerSession | None:
     """
     Mark the session of a driver's connection that has no open transaction. Returns None behind a pooler.
 
     Args:
         before: its earlier mark, which is removed.
+        probes: also look for a pooler that passes on real ids, which takes extra round trips.
     """
-    # A pooler makes up the id that it gives at login.
     id = _login_id(connection)
+    if probes and dialect.name == "postgresql" and is_behind_pooler(connection, id):
+        return None
+    # Most poolers make up the id that they give at login.
     session_id = "pg_backend_pid()" if dialect.name == "postgresql" else "CONNECTION_ID()"
     is_direct = f"{session_id} = {id:d}"
     if dialect.name == "postgresql":
