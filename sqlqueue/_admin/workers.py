@@ -28,6 +28,7 @@ __all__ = [
     "register_worker",
     "report_trouble",
     "set_asleep",
+    "was_running_jobs",
     "write_heartbeat",
 ]
 
@@ -51,7 +52,7 @@ class WorkerInfo:
     since: datetime
     """When it was started."""
     heartbeat: datetime
-    """Its last heartbeat. A live worker writes one every 10 seconds; a killed one is listed for ten more minutes."""
+    """Its last heartbeat. A live worker writes one every 10 seconds; a killed one is listed for ten minutes or more."""
     running: Mapping[int, str]
     """The jobs that it ran at that moment: their names by their ids, the oldest run first, at most 100."""
     ended: int
@@ -120,6 +121,15 @@ def delete_dead_worker(connection: sa.Connection, tables: Tables, name: str) -> 
     """
     workers = tables.workers.c
     connection.execute(sa.delete(tables.workers).where(workers.id == name, workers.heartbeat <= _ago(DEAD_AFTER)))
+
+
+def was_running_jobs(connection: sa.Connection, tables: Tables, name: str) -> bool:
+    """
+    Whether a worker's last heartbeat lists a running job.
+    """
+    workers = tables.workers.c
+    running = connection.scalar(sa.select(workers.running).where(workers.id == name))
+    return bool(json.loads(running or "{}"))
 
 
 def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:

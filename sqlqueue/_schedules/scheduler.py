@@ -32,13 +32,14 @@ from .declared_rows import (
 )
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
 from .planning import Skip, is_waiting, plan
-from .stored_rows import clock_and_first_due, due_names, fire_due, record_error, record_wait
+from .stored_rows import clock_and_first_due, due_names, fire_due, late_names, record_error, record_wait
 from .values import Schedule
 
 __all__ = ["Scheduler"]
 
 T = TypeVar("T")
 
+LATE = timedelta(seconds=5)  # workers fire a schedule within about a second
 CONFIRM_EVERY = LIVE / 4  # so that a rule outlasts a few failed confirmations
 HANDOVER_TIME = timedelta(seconds=5)
 """After a worker has stopped, the others with its rule have this long to confirm it."""
@@ -126,6 +127,25 @@ class Scheduler:
         if schedules := list(self._declared.by_name.values()):
             seen_at = (moment or self._database.now()) - LIVE + HANDOVER_TIME
             self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at, wait=True))
+
+    def late_schedules(self) -> set[str]:
+        """
+        The names of the schedules that this worker should have fired by now, and that have had no error. They are
+        probably locked, or their push is.
+        """
+
+        def find(connection: sa.Connection) -> set[str]:
+            present = read_clock(connection)
+            late = set(late_names(connection, self._tables, present, LATE))
+            table = self._tables.schedules
+            for row in connection.execute(sa.select(table).where(table.c.next_at < present - LATE)):
+                ours = self._declared.by_name.get(row.name)
+                has_failed = row.name in self._not_before and present < self._not_before[row.name] + LATE
+                if ours is not None and ours.rule.text == row.rule and not has_failed:
+                    late.add(row.name)
+            return late
+
+        return self._database.read(find)
 
     def _run_declared(self, schedules: Sequence[Schedule], moment: datetime | None) -> None:
         def read_rows(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:

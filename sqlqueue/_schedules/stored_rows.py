@@ -38,6 +38,7 @@ __all__ = [
     "due_names",
     "encode",
     "fire_due",
+    "late_names",
     "list_stored",
     "record_error",
     "record_wait",
@@ -252,6 +253,18 @@ def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Se
     """
     columns = tables.stored_schedules.c
     query = sa.select(columns.name).where(columns.available_at <= moment)
+    return connection.scalars(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT)).all()
+
+
+def late_names(connection: sa.Connection, tables: Tables, moment: datetime, by: timedelta) -> Sequence[str]:
+    """
+    The names of a group of schedules without an error that are so late, also if a lock has just postponed them.
+    """
+    if not has_v2(connection, tables):
+        return []
+    columns = tables.stored_schedules.c
+    is_late = (columns.available_at <= moment + RETRY_AFTER_LOCK, columns.next_at < moment - by)
+    query = sa.select(columns.name).where(*is_late, columns.error.is_(None))
     return connection.scalars(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT)).all()
 
 

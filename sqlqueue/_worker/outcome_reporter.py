@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 
 from .._consumer.settlements import Results
 from .._jobs.failure import one_line
+from .._jobs.faults import WAIT_REASONS
+from .._jobs.findings import Fault
 from .._jobs.outcomes import Outcome, Status
 from .._runs.held_job import CANCELLED, HeldJob
 from .._telemetry.event_bus import Listeners
@@ -30,6 +32,8 @@ class OutcomeReporter:
     _worker: str
     _listeners: Listeners
     _in_flight: InFlight
+    repeated_lock_timeouts: int = 0
+    """How often a job that was retried before has given up on a lock that a vanished worker may hold."""
 
     def finish(self, group: list[HeldJob], results: Results, problem: str = "") -> None:
         """
@@ -60,6 +64,8 @@ class OutcomeReporter:
             problem: why the outcome is not written.
         """
         delivery = held.delivery
+        if held.report.wait_reason == WAIT_REASONS[Fault.LOST_RUN] and held.findings.free_retries > 1:
+            self.repeated_lock_timeouts += 1
         # Celery and Dramatiq log the errors of their tasks, and an error tracker would make a second event of our line.
         level = logging.WARNING if held.report.has_told_library else LEVELS.get(outcome.status, logging.INFO)
         if problem is not None and held.lost_because == CANCELLED:

@@ -31,6 +31,13 @@ class Repairer:
         """How often each stall has been seen in the same state."""
         self._budget = Budget(self._clock)
 
+    @property
+    def failed_repairs(self) -> list[tuple[Key, int]]:
+        """
+        The stalls that have outlasted a repair, as when the next job is locked.
+        """
+        return [stall for stall, seen in self._sightings.items() if seen > 2]
+
     def run(self) -> float | None:
         """
         Search for stalls, and repair those that persist.

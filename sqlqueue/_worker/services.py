@@ -26,6 +26,7 @@ from .change_listener import ChangeListener
 from .claimer import Claimer
 from .ended_jobs import EndedJobs
 from .heartbeat import Heartbeat
+from .held_up_work import HeldUpWork
 from .host import WorkerHost
 from .in_flight import InFlight
 from .intake import Intake
@@ -126,8 +127,9 @@ class Services:
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
-        self.vanished = VanishedWorkers(settings.name, database, clock)
         repairer = Repairer(consumer.repairs, clock, wakeup.set)
+        held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
+        self.vanished = VanishedWorkers(settings.name, database, clock, held_up)
         # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
         lost_claims = Task("lost claims", REPAIR_EVERY, consumer.writer.return_lost_claims)
         chores = self.chores.tasks(repairer, self.vanished, parts.keep_failed)

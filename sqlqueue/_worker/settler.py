@@ -70,6 +70,13 @@ class Settler:
         return len(self._ended) + len(self._again) + len(self._batches)
 
     @property
+    def blocked(self) -> list[tuple[int, str]]:
+        """
+        The leases of the jobs whose settlement has to be repeated, usually because of a lock.
+        """
+        return [held.lease for held in self._again]
+
+    @property
     def is_idle(self) -> bool:
         """
         Whether the worker holds no job, and nothing is left to write.

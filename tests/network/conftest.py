@@ -1,7 +1,10 @@
 import pytest
 import sqlalchemy as sa
+from sqlalchemy.orm import Session
 
+from sqlqueue import Fixed, JobContext
 from tests.support.network import Network
+from tests.support.vanishing import PAY
 
 
 @pytest.fixture
@@ -23,3 +26,18 @@ def account(observer):
             return connection.scalar(sa.text("SELECT balance FROM silent_accounts"))
 
     return balance
+
+
+@pytest.fixture
+def attempts(queue):
+    """Those of the second worker, whose handler gives up on a lock after a second."""
+    attempts = []
+
+    @queue.job(name="pay", backoff=Fixed(0), max_attempts=2)
+    def pay(context: JobContext, session: Session):
+        attempts.append(context.attempt)
+        is_postgresql = session.get_bind().name == "postgresql"
+        session.execute(sa.text("SET LOCAL lock_timeout = '100ms'" if is_postgresql else "SET innodb_lock_wait_timeout = 1"))
+        session.execute(PAY)
+
+    return attempts

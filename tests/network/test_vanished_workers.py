@@ -10,33 +10,17 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, JobContext, Queue
+from sqlqueue import Queue
 from tests.support.cli import done, run
 from tests.support.internals import after, own_database, register_worker, server_sessions, tables_of
 from tests.support.process_list import running_beside
 from tests.support.row_locks import is_locked
 from tests.support.servers import PASSWORD
 from tests.support.stepped import SERVICES, SteppedWorker
+from tests.support.vanishing import PAY, miss_heartbeats, watch
 from tests.support.workers import Gate, expire, held_at, jobs, push, work_off
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
-
-PAY = sa.text("UPDATE silent_accounts SET balance = balance + 1")
-
-
-@pytest.fixture
-def attempts(queue):
-    """Those of the second worker, whose handler gives up on a lock after a second."""
-    attempts = []
-
-    @queue.job(name="pay", backoff=Fixed(0), max_attempts=2)
-    def pay(context: JobContext, session: Session):
-        attempts.append(context.attempt)
-        is_postgresql = session.get_bind().name == "postgresql"
-        session.execute(sa.text("SET LOCAL lock_timeout = '100ms'" if is_postgresql else "SET innodb_lock_wait_timeout = 1"))
-        session.execute(PAY)
-
-    return attempts
 
 
 @contextmanager
@@ -53,22 +37,6 @@ def frozen(database, queue, *, isolation_level=None, lease=600):
     with far, SteppedWorker(far, lease=lease) as worker, held_at(gate, worker):
         worker.stalled |= set(SERVICES)
         yield worker
-
-
-def miss_heartbeats(observer, queue, worker, seconds):
-    workers = tables_of(queue).workers
-    with observer.connect() as connection:
-        connection.execute(workers.update().where(workers.c.id == worker.worker.name).values(heartbeat=after(-seconds * 1_000_000)))
-
-
-def watch(worker, seconds=(0, 16)):
-    """Look for vanished workers, with so much time in between. A session counts as silent at once."""
-    worker.services.vanished.session_silence = 0
-    for pause in seconds:
-        worker.now += pause
-        worker.step("heartbeat")
-        worker.services.vanished.run()
-    time.sleep(0.3)  # a server ends a session in the background
 
 
 def test_its_job_and_its_order_key_go_on_and_it_costs_one_attempt(database, queue, observer, account, attempts, caplog):
@@ -224,6 +192,25 @@ def test_a_session_that_cannot_be_ended_is_logged_once(database, queue, observer
         watch(healthy, (0, 16, 2))
         assert is_locked(observer)
     assert caplog.text.count("cannot be ended, see sqlqueue doctor") == 1
+
+
+def test_it_tries_again_a_minute_after_an_error_and_gives_up_after_ten(database, queue, observer, account, attempts):
+    refusals = []
+
+    def refuse(connection, cursor, statement, parameters, *_):
+        if re.search("pg_terminate_backend|^KILL", statement):
+            refusals.append(statement)
+            return "SELECT no_such_privilege", parameters
+        return statement, parameters
+
+    sa.event.listen(own_database(queue).engine, "before_cursor_execute", refuse, retval=True)
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        expire(observer, queue)
+        miss_heartbeats(observer, queue, lost, 700)
+        watch(healthy, (0, 16, 2, 61))
+        assert (len(refusals), len(queue.workers())) == (2, 2)
+        watch(healthy, [61] * 12)
+        assert (len(refusals), len(queue.workers())) == (10, 1)
 
 
 def test_the_sessions_of_others_are_never_ended(database, queue, engine, observer, account, attempts):

@@ -7,6 +7,7 @@ every query of `information_schema.processlist`, and a driver cannot decode `SHO
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -22,6 +23,8 @@ class ListedSession(NamedTuple):
     """It waits for its client."""
     seconds: int
     """Since it has begun or ended a statement."""
+    waits_for_lock: bool
+    """It waits for a lock on a table or a name. Row locks do not show here."""
 
 
 def list_sessions(connection: sa.Connection) -> dict[int, ListedSession]:
@@ -36,9 +39,13 @@ def list_sessions(connection: sa.Connection) -> dict[int, ListedSession]:
         if not connection.invalidated:
             connection.execute(SET_CHARACTER_SET, {"name": character_set})
     return {
-        int(id): ListedSession(_text(database), _text(command) == "Sleep", int(seconds or 0))
-        for id, _user, _host, database, command, seconds, *_ in rows
+        int(id): ListedSession(_text(database), _text(command) == "Sleep", int(seconds or 0), _is_lock_wait(state))
+        for id, _user, _host, database, command, seconds, state, *_ in rows
     }
+
+
+def _is_lock_wait(state: bytes | str | None) -> bool:
+    return re.fullmatch("Waiting for .* lock|User lock", _text(state)) is not None
 
 
 def _text(value: bytes | str | None) -> str:
