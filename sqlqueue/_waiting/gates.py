@@ -22,7 +22,7 @@ from .snapshots import SnapshotWatch
 from .throttles import Throttles
 from .turns import Turns
 
-__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "rivals_of", "stalled_keys"]
+__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "may_last", "rivals_of", "stalled_keys"]
 
 GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacements, Turns, Limits)}
 """In the order in which they are locked."""
@@ -40,6 +40,13 @@ def stalled_keys(
     gates = [gate(connection, tables, watch, pacer) for gate in used]
     holds = current_holds(connection, tables) if gates else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
+
+
+def may_last(key: Key) -> bool:
+    """
+    Whether the stall of this key outlasts repairs even if nothing is locked. A throttle's does while no slot is free.
+    """
+    return key[0] == Throttles.kind
 
 
 def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:

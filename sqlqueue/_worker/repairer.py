@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from .._consumer.budget import Budget
 from .._consumer.repairs import Repairs
 from .._waiting.gate import Key
+from .._waiting.gates import may_last
 
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
@@ -36,7 +37,7 @@ class Repairer:
         """
         The stalls that have outlasted a repair, as when the next job is locked.
         """
-        return [stall for stall, seen in self._sightings.items() if seen > 2]
+        return [stall for stall, seen in self._sightings.items() if seen > 2 and not may_last(stall[0])]
 
     def run(self) -> float | None:
         """

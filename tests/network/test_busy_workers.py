@@ -10,6 +10,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Queue, batch
+from sqlqueue.middleware import RateLimited
+from sqlqueue.testing import Clock
 from tests.support.accounts import Account
 from tests.support.cli import done
 from tests.support.internals import after, own_database, register_worker, shorten_lock_waits, tables_of
@@ -292,3 +294,14 @@ def test_a_worker_of_another_shard_leaves_its_transaction_there_alone(database, 
             watch(other, (0, 16, 2))
     engine.dispose()
     assert results == [1]
+
+
+def test_the_waiters_of_a_rate_limit_that_find_no_free_slot_are_not_held_up_by_it(database, queue, observer, account):
+    queue.job(name="mail", queue="unserved", middleware=[RateLimited(1, per=3600)])(lambda: None)
+    push(queue, "mail", 4)
+    queue.drain()
+    Clock(queue).advance(hours=1)
+    with busy(database, queue, observer), SteppedWorker(queue, ["default"]) as other:
+        other.advance(6)
+        watch(other, (0, 16, 2))
+        assert is_locked(observer)
