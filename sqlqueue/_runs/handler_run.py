@@ -113,7 +113,7 @@ class HandlerRun:
     has_secret_step: bool = False
     """The run became sensitive only at a step."""
     layers: Sequence[object] = ()
-    """Its middleware, the outermost first."""
+    """Its middleware, the outermost first. A rate limit removes itself and what is outside of it."""
     permits: Mapping[object, Throttle] | None = None
     """By middleware, the rate limits that have let it pass."""
     saw_lost: bool = False

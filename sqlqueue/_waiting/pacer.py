@@ -11,7 +11,7 @@ from __future__ import annotations
 import heapq
 import math
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -19,6 +19,7 @@ from .._jobs.registry import Registry
 from .._jobs.throttles import Throttle
 from .pacing import Round
 from .permits import AHEAD_OF_WAITERS
+from .precedence import QueueOrder, TurnsSoFar
 
 __all__ = ["Alarm", "Pacer", "Viewpoint"]
 
@@ -34,8 +35,7 @@ class Alarm(NamedTuple):
     woken: int | None
     """The last job that was woken. If the tables name another, some other worker has taken over."""
     last: Round = Round()
-    fair_key: str | None = None
-    """The key that had the last turn."""
+    turns: TurnsSoFar = TurnsSoFar()
     is_backup: bool = False
     """It does not replace an alarm that is up to date."""
 
@@ -47,7 +47,7 @@ class Viewpoint(NamedTuple):
 
     worker: str | None
     """None in the testing kit, where only the repair wakes jobs."""
-    queues: Sequence[str]
+    queues: QueueOrder
     declared: Callable[[], Iterable[Throttle]]
     """The throttles in its code. One with a key function has only its kind as its key."""
     wake: Callable[[], object]
@@ -80,6 +80,10 @@ class Pacer:
     @property
     def worker(self) -> str | None:
         return self.viewpoint.worker if self.viewpoint else None
+
+    @property
+    def queues(self) -> QueueOrder:
+        return self.viewpoint.queues if self.viewpoint else QueueOrder()
 
     def alarm_of(self, key: str) -> Alarm | None:
         found = self._alarms.get(key)
@@ -139,8 +143,8 @@ class Pacer:
         """
         Whether this worker would run such a job.
         """
-        viewpoint = self.viewpoint
-        is_served = viewpoint is not None and (not viewpoint.queues or queue in viewpoint.queues)
+        names = self.queues.names
+        is_served = self.viewpoint is not None and (not names or queue in names)
         return is_served and self.registry.knows(name)
 
     def doubts(self, waits: Mapping[Throttle, float]) -> set[Throttle]:

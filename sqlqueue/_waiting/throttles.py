@@ -21,6 +21,7 @@ from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS
 from .pacer import Alarm, Pacer
 from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, Round, Woken, is_near, next_step, seconds_to_wait
+from .precedence import choose_waiters
 from .snapshots import SnapshotWatch
 from .throttle_rows import (
     THROTTLE,
@@ -34,7 +35,6 @@ from .throttle_rows import (
     read_states,
     state_key,
 )
-from .waiters import waiters_in_turn
 from .waiting_lists import WaitingLists
 
 __all__ = ["Throttles"]
@@ -166,26 +166,14 @@ class Throttles(Gate):
         size = pacer.registry.chunk_sizes.get(heads[0].name, 1)  # a chunk needs one permit
         count = min(permits, max(MAX_WOKEN // size, 1)) * size
         waiters = heads if count == 1 else self._lists.first(list_of(key), count, pace.floor)
-        ids, fair_key = self._in_turn(pace, waiters, alarm.fair_key)
-        if ids:
-            self.alarms[key] = Alarm(throttle, delay, ids[-1], Round(now, permits, planned), fair_key)
-            self._paces[key] = replace(pace, woken=None if throttle.is_per_worker else ids[-1])
+        if not waiters:  # deleted in the meantime
+            return []
+        chosen = choose_waiters(self._connection, self._tables, pace, waiters, order=pacer.queues, turns=alarm.turns)
+        self._lists.offer(list_of(key), chosen.priorities)
+        ids = list(chosen.priorities)
+        self.alarms[key] = Alarm(throttle, delay, ids[-1], Round(now, permits, planned), chosen.turns)
+        self._paces[key] = replace(pace, woken=None if throttle.is_per_worker else ids[-1])
         return ids
-
-    def _in_turn(self, pace: Pace, waiters: Sequence[sa.Row[Any]], after: str | None) -> tuple[list[int], str | None]:
-        """
-        The ids of the waiters whose turn it is in place of these first ones, and the fair key of the last.
-
-        Fair keys take turns within the highest priority.
-        """
-        ids = [row.id for row in waiters]
-        if not pace.has_several_fair_keys or not waiters or waiters[0].priority != waiters[-1].priority:
-            return ids, after
-        name = list_of(pace.throttle.key)
-        lane = waiters[0].queue, waiters[0].priority
-        ids, last = waiters_in_turn(self._connection, self._tables, name, ids, lane=lane, had_turn=after)
-        self._lists.offer(name, ids, waiters[0].priority)
-        return ids, last
 
     def _read_planned(self, paces: Mapping[str, Pace], worker: str | None) -> dict[str, datetime]:
         rows = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}

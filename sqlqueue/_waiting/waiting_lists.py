@@ -8,7 +8,7 @@ are left, their repair wakes these jobs, although they know nothing of what the 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Any
 
 import sqlalchemy as sa
@@ -64,11 +64,11 @@ class WaitingLists:
         self._heads[name] = {row.id: row.key for row in rows}
         return rows[:count]
 
-    def offer(self, name: str, ids: Iterable[int], priority: int) -> None:
+    def offer(self, name: str, priorities: Mapping[int, int]) -> None:
         """
-        Name waiters that may be woken although `first` has not returned them.
+        Name waiters that may be woken although `first` has not returned them: their priorities by their ids.
         """
-        self._heads[name].update({id: waiter_key(name, priority, id) for id in ids})
+        self._heads[name].update({id: waiter_key(name, priority, id) for id, priority in priorities.items()})
 
     def floor(self, name: str, before: int) -> int:
         """

@@ -21,6 +21,7 @@ from .._runs.held_job import HeldJob
 from .._schedules.scheduler import Scheduler
 from .._telemetry.logs import log
 from .._waiting.pacer import Viewpoint
+from .._waiting.precedence import QueueOrder
 from ..events import WorkerStopping
 from .change_listener import ChangeListener
 from .claimer import Claimer
@@ -100,7 +101,8 @@ class Services:
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
         declared = partial(declared_throttles, registry)
-        consumer.pacer.viewpoint = Viewpoint(host.worker, settings.queues, declared, wakeup.set)
+        queues = QueueOrder(settings.queues, settings.weights)
+        consumer.pacer.viewpoint = Viewpoint(host.worker, queues, declared, wakeup.set)
         marker = StartMarker(database, environment.new_lock())
         self.slots = slots = Slots(
             settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker

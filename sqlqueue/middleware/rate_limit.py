@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from itertools import dropwhile, takewhile
@@ -38,7 +38,7 @@ class RateLimited(Throttling):
     permit. A job whose permit arrives more than 0.25 s late is released.
 
     A job waits in its slot for a permit that comes in a moment. Other jobs are parked, and each permit goes to the one
-    that would be next anyway: by priority, then by turns of fair keys, then in the order of their pushes.
+    that would be next anyway: by queue and priority, then by turns of fair keys, then in the order of their pushes.
 
     Rate limits that stand next to each other in the middleware give a job all their permits at once, or none.
 
@@ -83,13 +83,18 @@ class RateLimited(Throttling):
         Raises:
             Release: its turn is not soon.
         """
-        passed = job.permits or {}
-        if self in passed:  # the rate limit before this one has asked for both
+        inner = list(dropwhile(lambda layer: layer is not self, job.layers))
+        is_layer = bool(inner)  # other middleware or the handler may also call it, and needs a permit each time
+        passed = (job.permits or {}) if is_layer else {}
+        if is_layer:
+            job.layers = inner[1:]
+        throttles = {} if self in passed else self._throttles(context, inner[1:], passed)
+        if set(throttles.values()) <= set(passed.values()):  # an outer rate limit has asked for this one too
             yield 0.0
             return
-        throttles = self._throttles(context, job)
         with released_in_trouble("its rate limit could not be checked", context):
-            answer = self._desk.ask(store, job.host, frozenset(throttles.values()), job.delivery)
+            wanted = frozenset(throttles.values()).difference(passed.values())
+            answer = self._desk.ask(store, job.host, wanted, job.delivery)
         if answer is None:
             raise Release(jittered(ASK_AGAIN_AFTER))
         left = answer.at - time.monotonic()
@@ -98,25 +103,27 @@ class RateLimited(Throttling):
             raise Throttled(answer.refused_by, left)
         if left < -PERMIT_SECONDS:
             raise Release(jittered(ASK_AGAIN_AFTER))
-        job.permits = {**passed, **throttles}
+        if is_layer:
+            job.permits = {**passed, **throttles}
         yield max(left, 0.0)
 
-    def _throttles(self, context: JobContext, job: HandlerRun) -> dict[object, Throttle]:
+    def _throttles(
+        self, context: JobContext, inner: Sequence[object], passed: Mapping[object, Throttle]
+    ) -> dict[object, Throttle]:
         """
         By middleware, this rate limit and those that directly follow it.
 
         If each were asked by itself, the permit of the first would be lost whenever the second refuses the job.
         """
-        inner = list(dropwhile(lambda layer: layer is not self, job.layers))[1:]
         adjacent = takewhile(lambda layer: type(layer) is RateLimited, inner)  # a subclass may do anything
         limiters = [self, *(layer for layer in adjacent if isinstance(layer, RateLimited))]
-        keys = {throttle.key for throttle in (job.permits or {}).values()}
+        by_key = {throttle.key: throttle for throttle in passed.values()}
         found: dict[object, Throttle] = {}
         # Release 0.5 counts all limits of one key in one row, so the slowest keeps that.
         for limiter in sorted(dict.fromkeys(limiters), key=attrgetter("_settings.interval"), reverse=True):
             throttle = limiter.throttle_of(context)
-            found[limiter] = _with_own_key(throttle) if throttle.key in keys else throttle
-            keys.add(throttle.key)
+            is_second = by_key.setdefault(throttle.key, throttle) != throttle
+            found[limiter] = _with_own_key(throttle) if is_second else throttle
         return found
 
 

@@ -6,6 +6,7 @@ The rates are slow, so that only the time which a test lets pass counts. The sim
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import ExitStack
 from datetime import timedelta
 from types import SimpleNamespace
@@ -139,6 +140,28 @@ def test_fair_keys_take_turns(fleet, key):
     fleet.push("c0", fair_by="c")
     fleet.work(4)
     assert [label for _ in range(7) for label in fleet.wait()] == ["a1", "b0", "c0", "a2", "b1", "a3", "a4"]
+
+
+def test_queues_come_in_the_order_of_the_worker(fleet):
+    fleet.deploy(hourly(), queues=["first", "second", "last"])
+    fleet.push(*labels("last", 30), queue="last", priority=5)
+    fleet.work()
+    fleet.push("second", queue="second")
+    fleet.push("first", queue="first")
+    fleet.push("urgent", queue="first", priority=1)
+    fleet.work(4)
+    assert [label for _ in range(4) for label in fleet.wait()] == ["urgent", "first", "second", "last1"]
+
+
+def test_weighted_queues_share_the_permits(fleet):
+    fleet.deploy(hourly(), queues={"heavy": 3, "light": 1})
+    fleet.push(*["heavy"] * 30, queue="heavy")
+    fleet.work()
+    for _ in range(4):
+        fleet.wait()
+    fleet.push(*["light"] * 30, queue="light")
+    fleet.work(4)
+    assert Counter(label for _ in range(12) for label in fleet.wait()) == {"heavy": 9, "light": 3}
 
 
 @pytest.mark.parametrize(("priority", "is_granted"), [(0, False), (1, True)])
@@ -373,6 +396,24 @@ def test_two_limits_on_one_job_both_hold_and_waste_no_permit(fleet, keys, order)
     fleet.push(*labels("a", 10))
     starts = [len(fleet.work())] + [len(fleet.wait() + fleet.work(2)) for _ in range(8)]
     assert starts == [1, 1, 1, 0, 1, 0, 1, 0, 1]
+
+
+@pytest.mark.parametrize("between", [[], [SkipIf(False)]], ids=["adjacent", "apart"])
+def test_the_same_limit_twice_on_one_job_counts_once(fleet, between):
+    fleet.deploy(hourly(), *between, hourly())
+    fleet.push(*"abc")
+    assert [fleet.work(), fleet.wait(), fleet.wait()] == [["a"], ["b"], ["c"]]
+
+
+def test_each_call_of_a_limit_by_other_code_takes_a_permit(fleet):
+    limiter = hourly(burst=3)
+
+    def twice_more(context, call_next):
+        return limiter(context, lambda: limiter(context, call_next))
+
+    fleet.deploy(limiter, twice_more)
+    fleet.push("a", "b")
+    assert fleet.work() == ["a"]
 
 
 def test_a_tenant_at_its_own_limit_uses_up_no_permit_of_the_shared_one(fleet):
