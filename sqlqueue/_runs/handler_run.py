@@ -116,6 +116,8 @@ class HandlerRun:
     """Its middleware, the outermost first. A rate limit removes itself and what is outside of it."""
     permits: Mapping[object, Throttle] | None = None
     """By middleware, the rate limits that have let it pass."""
+    retried_error: type[BaseException] | None = None
+    """The class of the last error after which a step is tried again. Middleware sees only a release."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     fault: Fault | None = None

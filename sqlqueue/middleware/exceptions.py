@@ -43,7 +43,7 @@ class ThrottlesExceptions(Throttling):
         key: a string, or a function of the context. Jobs with the same key are counted together. By default each job
             name has its own.
         pause: the length of the pause, in seconds or as a timedelta, at most 30 days. The default is `per`.
-        on: the exceptions that count.
+        on: the exceptions that count, also in a step with retries of its own.
 
     Example:
         `@queue.job(middleware=[ThrottlesExceptions(5, per=60, key="payments", pause=300, on=(ConnectionError,))])`
@@ -75,13 +75,15 @@ class ThrottlesExceptions(Throttling):
         if left:
             job.held.note(wait_reason=breaker.label)
             raise Throttled(breaker, left)
+        count = partial(note_exception, breaker=breaker, limit=self._limit, per=self._per)
         try:
             yield
         except OUTCOMES:
+            if job.retried_error is not None and issubclass(job.retried_error, self._on):
+                self._write(context, store, count)
             raise
         except Exception as error:
             if job.fault not in EXCUSED and (isinstance(error, self._on) or isinstance(cause_of(error), self._on)):
-                count = partial(note_exception, breaker=breaker, limit=self._limit, per=self._per)
                 self._write(context, store, count)
             raise
         self._write(context, store, partial(forget_exceptions, breaker=breaker))

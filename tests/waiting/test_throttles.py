@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 import sqlalchemy as sa
 
-from sqlqueue import Queue, Release
+from sqlqueue import Fixed, JobContext, Queue, Release
 from sqlqueue.middleware import RateLimited, SkipIf, ThrottlesExceptions
 from sqlqueue.testing import Clock
 from tests.support.internals import RateOfEachWorker, own_database, tables_of
@@ -293,6 +293,15 @@ def test_one_worker_wakes_the_waiters_for_all(fleet):
     assert sum(worker.counts["released"] for worker in fleet.workers) == 11
 
 
+def test_a_woken_job_is_claimed_at_once_although_searches_are_slow(fleet, monkeypatch):
+    """The job is back at its old position, which a claim without a search would not read."""
+    fleet.deploy(hourly())
+    fleet.push(*"abc")
+    fleet.work()
+    monkeypatch.setattr("sqlqueue._consumer.budget.Budget.pause", lambda *arguments, **options: 5.0)
+    assert fleet.wait() == ["b"]
+
+
 def test_a_permit_costs_no_more_statements_behind_a_longer_backlog(fleet):
     worker = fleet.deploy(hourly())
     counts = []
@@ -516,6 +525,24 @@ def test_after_a_pause_the_jobs_start_in_their_order(fleet, observer):
     assert fleet.work(4) + fleet.wait(HOUR / 2) == []
     assert fleet.wait(HOUR / 2) == ["urgent", *labels("a", 30)]
     assert list(keys_in(observer, fleet.queue)) == ["exceptions:job/"]
+
+
+@pytest.mark.parametrize(("counted", "calls"), [(ConnectionError, 2), (KeyError, 5)])
+def test_the_errors_of_a_step_with_its_own_retries_count(queue, counted, calls):
+    called = []
+
+    def call():
+        called.append(1)
+        raise ConnectionError
+
+    @queue.job(name="job", middleware=[ThrottlesExceptions(2, per=60, on=counted)])
+    def job(context: JobContext):
+        context.retrying(max_attempts=4, backoff=Fixed(HOUR)).step("call", call)
+
+    with queue.begin() as session:
+        queue.push_many(session, [job.bind()] * 5)
+    queue.drain()
+    assert len(called) == calls
 
 
 @pytest.mark.parametrize("after", [[breaker(60)], []], ids=["shortened", "removed"])

@@ -194,10 +194,8 @@ class Finder:
 
     def note_unparked(self, jobs: Iterable[sa.Row[Any]]) -> None:
         """
-        These jobs are back at their old positions. Under an old snapshot the next search may be seconds away.
+        These jobs are back at their old positions. If searches are slow, the next one may be seconds away.
         """
-        if not database_of(self._database.engine.dialect).walks_dead_rows:
-            return
         for job in jobs:
             for known in list(self._known.values()):
                 known.rewind(job.queue, job.priority, job.due_at)

@@ -55,6 +55,7 @@ class StepRetries:
         stored = store_error(cause_of(error), is_sensitive=self._run.is_sensitive, failures=failures)
         backoff = Step(Kind.BACKOFF, step.name, step.started_at, FAILED, error=stored)
         if policy.allows_retry(error, failures):
+            self._run.retried_error = type(cause_of(error))
             delay = policy.delay_after(error, failures)
             due_at = self._history.database_time() + timedelta(seconds=delay)
             backoff = backoff._replace(state=WAITING if delay else DONE, due_at=due_at)
