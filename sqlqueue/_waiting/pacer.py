@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from .._jobs.registry import Registry
 from .._jobs.throttles import Throttle
-from .pacing import Round
+from .pacing import PATIENCE, LastRound
 from .permits import AHEAD_OF_WAITERS
 from .precedence import QueueOrder, TurnsSoFar
 
@@ -34,10 +34,12 @@ class Alarm(NamedTuple):
     """Seconds from when it is set until it rings."""
     woken: int | None
     """The last job that was woken. If the tables name another, some other worker has taken over."""
-    last: Round = Round()
+    last: LastRound = LastRound()
     turns: TurnsSoFar = TurnsSoFar()
     is_backup: bool = False
-    """It does not replace an alarm that is up to date."""
+    """It does not replace an alarm that is up to date, and wakes no job while another worker does that."""
+    missed: int = 0
+    """How often a backup has found that a permit was taken although no other waiter was woken."""
 
 
 class Viewpoint(NamedTuple):
@@ -110,6 +112,7 @@ class Pacer:
         """
         if self.viewpoint is None:
             return
+        now = self.clock()
         with self._lock:
             before = self.next_at
             for alarm in ended:
@@ -118,8 +121,10 @@ class Pacer:
             for alarm in alarms:
                 known = self.alarm_of(alarm.throttle.key)
                 is_current = known is not None and (alarm.throttle.is_per_worker or known.woken == alarm.woken)
+                # A round in another thread may have committed after the transaction of this backup.
+                is_current |= known is not None and now - known.last.at < PATIENCE
                 if not (alarm.is_backup and is_current):
-                    self._schedule(alarm, self.clock() + alarm.delay)
+                    self._schedule(alarm, now + alarm.delay)
             self.next_at = self._times[0][0] if self._times else math.inf
         if self.next_at < before:
             self.viewpoint.wake()

@@ -17,7 +17,17 @@ from .._jobs.throttles import BREAKER, Throttle
 from .permits import first_permit
 from .throttle_rows import Pace
 
-__all__ = ["BACKUP_DELAY", "MAX_WOKEN", "PATIENCE", "Round", "Step", "Woken", "is_near", "next_step", "seconds_to_wait"]
+__all__ = [
+    "BACKUP_DELAY",
+    "MAX_WOKEN",
+    "PATIENCE",
+    "LastRound",
+    "Step",
+    "Woken",
+    "is_near",
+    "next_step",
+    "seconds_to_wait",
+]
 
 # In seconds.
 HORIZON = 0.1  # jobs are woken for the permits within this time
@@ -41,7 +51,7 @@ class Woken(Enum):
     ENDED = auto()
 
 
-class Round(NamedTuple):
+class LastRound(NamedTuple):
     """
     What a worker remembers of the last time that it woke jobs.
     """
@@ -73,7 +83,7 @@ def is_near(throttle: Throttle, wait: float) -> bool:
     return wait <= (0 if throttle.kind == BREAKER else HORIZON)
 
 
-def next_step(pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, last: Round, now: float) -> Step:
+def next_step(pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, last: LastRound, now: float) -> Step:
     """
     Decide a round.
 
@@ -98,7 +108,8 @@ def next_step(pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, 
     if is_near(throttle, wait):
         permits = (moment + timedelta(seconds=HORIZON) - max(planned, moment)) // throttle.interval + throttle.burst
         following = seconds_to_wait(throttle, max(planned, moment) + permits * throttle.interval, moment)
-        again_in = min(max(following - LEAD, MIN_PAUSE), PATIENCE)
+        # At a slow rate, look whether the permit has been taken. The next one would be too late for that.
+        again_in = max(following - LEAD, MIN_PAUSE) if throttle.interval.total_seconds() <= HORIZON else MIN_PAUSE
     if planned != last.planned:
         return Step(min(permits, MAX_WOKEN), again_in)
     # No permit has been taken since the last round.

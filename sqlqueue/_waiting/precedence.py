@@ -7,7 +7,8 @@ lets fair keys take turns. Those are looked up only for a list that has had jobs
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -18,8 +19,9 @@ from .._database.schema import Query, Tables, built_once
 from .._driver.states import is_parked, waits_for
 from .throttle_rows import Pace, list_of
 from .waiters import waiters_in_turn
+from .waiting_lists import WaitingLists
 
-__all__ = ["Chosen", "QueueOrder", "TurnsSoFar", "choose_waiters"]
+__all__ = ["Precedence", "QueueOrder", "TurnsSoFar"]
 
 MAX_SCANNED = 1000  # parked jobs of a lane, which may wait for something else
 MAX_QUEUES = 100
@@ -36,68 +38,83 @@ class QueueOrder(NamedTuple):
 
 
 class TurnsSoFar(NamedTuple):
-    fair_key: str | None = None
-    """The key that had the last turn."""
+    fair_keys: Mapping[tuple[str, int], str] = MappingProxyType({})
+    """By queue and priority, the key that had the last turn."""
     queues: Mapping[str, float] = MappingProxyType({})
     """For the weighted queues that had waiters, the number of their turns divided by their weight."""
 
 
-class Chosen(NamedTuple):
-    priorities: dict[int, int]
-    """By job id, in the order of their turns."""
-    turns: TurnsSoFar
-
-
-def choose_waiters(
-    connection: sa.Connection,
-    tables: Tables,
-    pace: Pace,
-    first: Sequence[sa.Row[Any]],
-    *,
-    order: QueueOrder,
-    turns: TurnsSoFar,
-) -> Chosen:
+@dataclass(eq=False)
+class Precedence:
     """
-    As many waiters as there are in `first`, which are those at the head of the list.
+    Chooses for a worker with these queues.
     """
-    name = list_of(pace.throttle.key)
-    preferred = first
-    # A worker can only compare its own queues.
-    if pace.has_several_queues and 1 < len(order.names) <= MAX_QUEUES and first[0].queue in order.names:
-        by_queue = _first_by_queue(connection, tables, name, order, first)
-        if order.weights and by_queue:
-            preferred, turns = _by_weight(by_queue, order.weights, turns)
-        else:
-            preferred = next(iter(by_queue.values()), first)
-    head = preferred[0]
-    chosen = {row.id: row.priority for row in preferred}
-    if pace.has_several_fair_keys and head.priority == preferred[-1].priority:
-        lane = head.queue, head.priority
-        ids, fair_key = waiters_in_turn(connection, tables, name, list(chosen), lane=lane, had_turn=turns.fair_key)
-        chosen = dict.fromkeys(ids, head.priority)
-        turns = turns._replace(fair_key=fair_key)
-    others = [row for row in first if row.id not in chosen][: len(first) - len(chosen)]
-    return Chosen(chosen | {row.id: row.priority for row in others}, turns)
 
+    _connection: sa.Connection
+    _tables: Tables
+    _lists: WaitingLists
+    _order: QueueOrder
+    _paused: Set[str]
 
-def _first_by_queue(
-    connection: sa.Connection, tables: Tables, name: str, order: QueueOrder, first: Sequence[sa.Row[Any]]
-) -> dict[str, Sequence[sa.Row[Any]]]:
-    """
-    The first waiters of the highest priority of each queue that may be preferred, in the order of the queues.
-    """
-    queues = order.names if order.weights else order.names[: order.names.index(first[0].queue)]
-    lanes = database_of(connection.dialect).find_lanes(connection, tables, queues) if queues else []
-    ranked = [(queues.index(queue), -priority) for queue, priority, *_ in lanes if isinstance(priority, int)]
-    found: dict[str, Sequence[sa.Row[Any]]] = {}
-    for rank, negated in sorted(ranked):
-        if queues[rank] not in found:
-            values = {"queue": queues[rank], "priority": -negated, "list": name, "count": len(first)}
-            if rows := connection.execute(_in_lane(tables), values).all():
-                found[queues[rank]] = rows
-    if order.weights:  # the head of the list may stand behind more parked jobs than were read
-        found.setdefault(first[0].queue, first)
-    return found
+    def choose(self, pace: Pace, first: Sequence[sa.Row[Any]], turns: TurnsSoFar) -> tuple[dict[int, int], TurnsSoFar]:
+        """
+        As many waiters as there are in `first`, which are those at the head of the list.
+
+        Returns their priorities by their ids, in the order of their turns, and the turns after that.
+        """
+        name = list_of(pace.throttle.key)
+        queues, weights = self._order
+        preferred = first
+        # A worker can only compare its own queues.
+        if pace.has_several_queues and 1 < len(queues) <= MAX_QUEUES and first[0].queue in queues:
+            by_queue = self._first_by_queue(name, first)
+            if weights:
+                preferred, turns = _by_weight(by_queue, weights, turns)
+            else:
+                preferred = next(iter(by_queue.values()), first)
+        chosen = {row.id: row.priority for row in preferred}
+        if pace.has_several_fair_keys and preferred[0].priority == preferred[-1].priority:
+            ids, turns = self._by_fair_key(pace, preferred, turns)
+            chosen = dict.fromkeys(ids, preferred[0].priority)
+        others = [row for row in first if row.id not in chosen][: len(first) - len(chosen)]
+        return chosen | {row.id: row.priority for row in others}, turns
+
+    def _first_by_queue(self, name: str, first: Sequence[sa.Row[Any]]) -> dict[str, Sequence[sa.Row[Any]]]:
+        """
+        The first waiters of the highest priority of each queue that may be preferred, in the order of the queues.
+        """
+        connection = self._connection
+        names, weights = self._order
+        rivals = names if weights else names[: names.index(first[0].queue)]
+        queues = [queue for queue in rivals if queue not in self._paused]
+        lanes = database_of(connection.dialect).find_lanes(connection, self._tables, queues) if queues else []
+        ranked = [(queues.index(queue), -priority) for queue, priority, *_ in lanes if isinstance(priority, int)]
+        found: dict[str, Sequence[sa.Row[Any]]] = {}
+        for rank, negated in sorted(ranked):
+            if queues[rank] not in found:
+                values = {"queue": queues[rank], "priority": -negated, "list": name, "count": len(first)}
+                if rows := connection.execute(_in_lane(self._tables), values).all():
+                    found[queues[rank]] = rows
+        if weights:  # the head of the list may stand behind more parked jobs than were read
+            found.setdefault(first[0].queue, first)
+        return found
+
+    def _by_fair_key(
+        self, pace: Pace, oldest: Sequence[sa.Row[Any]], turns: TurnsSoFar
+    ) -> tuple[list[int], TurnsSoFar]:
+        name = list_of(pace.throttle.key)
+        lane = oldest[0].queue, oldest[0].priority
+        without_key = self._lists.first_keyless(name, len(oldest), pace.floor)
+        ids, last = waiters_in_turn(
+            self._connection,
+            self._tables,
+            name,
+            [row.id for row in oldest],
+            lane=lane,
+            had_turn=turns.fair_keys.get(lane),
+            keyless=[row.id for row in without_key if (row.queue, row.priority) == lane],
+        )
+        return ids, turns._replace(fair_keys={**turns.fair_keys, lane: last})
 
 
 def _by_weight(

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -42,7 +42,7 @@ __all__ = [
     "paces_in",
     "planned_time",
     "read_paces",
-    "read_states",
+    "read_planned",
     "set_state",
     "state_key",
     "update_pace",
@@ -133,10 +133,18 @@ def planned_time(state: sa.Row[Any], entry: Entry | None) -> datetime:
     return stored if entry is None else entry.expires_at or stored - MARGIN
 
 
-def read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
+def read_planned(
+    connection: sa.Connection, tables: Tables, paces: Mapping[str, Pace], worker: str | None
+) -> dict[str, datetime]:
     """
     By key, the planned time of a rate or the end of a breaker's pause. It is `EARLIEST` if there is none.
     """
+    rows = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
+    states = _read_states(connection, tables, set(rows.values()))
+    return {key: states[row] for key, row in rows.items()}
+
+
+def _read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
     query = _reading(tables, database_of(connection.dialect), False)
     rows = [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group}).all()]
     journal = Journal(connection, tables, RATE)

@@ -4,24 +4,22 @@ Parks the jobs that a rate limit or a circuit breaker has refused, and wakes tho
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence, Set
-from dataclasses import replace
-from datetime import datetime
+from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups, now
-from .._database.schema import EARLIEST, Query, Tables, built_once
-from .._driver.states import Reservation, has_lease, is_parked, waits_for
+from .._database import MAX_IDS_PER_STATEMENT, in_groups
+from .._database.schema import EARLIEST, Query, Tables
+from .._driver.states import Reservation
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .._jobs.throttles import BREAKER, Throttle
 from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS
 from .pacer import Alarm, Pacer
-from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, Round, Woken, is_near, next_step, seconds_to_wait
-from .precedence import choose_waiters
+from .pacing import BACKUP_DELAY, is_near, seconds_to_wait
+from .rounds import Round, doubted_throttles
 from .snapshots import SnapshotWatch
 from .throttle_rows import (
     THROTTLE,
@@ -32,14 +30,11 @@ from .throttle_rows import (
     pace_key,
     paces_in,
     read_paces,
-    read_states,
-    state_key,
+    read_planned,
 )
 from .waiting_lists import WaitingLists
 
 __all__ = ["Throttles"]
-
-LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether a deploy has changed anything
 
 
 class Throttles(Gate):
@@ -86,10 +81,12 @@ class Throttles(Gate):
         Park a job that a throttle has refused. Its key must be locked.
         """
         key = throttle.key
+        pace = self._paces[key].joined_by(job) if key in self._paces else Pace.begin(throttle, job)
+        self._paces[key] = pace
         self._lists.add(list_of(key), job)
+        if pace.has_several_fair_keys and not job.fair_key:
+            self._lists.add_keyless(list_of(key), job)
         self.blocked[list_of(key)].append(job.id)
-        pace = self._paces.get(key)
-        self._paces[key] = Pace.begin(throttle, job) if pace is None else pace.joined_by(job)
         if key not in self._stored:
             self.alarms[key] = Alarm(throttle, 0.0, None)
         else:
@@ -114,80 +111,20 @@ class Throttles(Gate):
             return {}
         alarms = {key: alarm for key in self._keys if (alarm := pacer.alarm_of(key)) is not None}
         self.ended_alarms += alarms.values()
-        paces = {}
-        for key, pace in self._paces.items():
-            own_woken = alarms[key].woken if key in alarms else None
-            if pace.throttle.is_per_worker:
-                paces[key] = replace(pace, woken=own_woken)
-            elif is_repair or own_woken == pace.woken:  # otherwise another worker has taken over
-                paces[key] = pace
-        planned = self._read_planned(paces, pacer.worker)
-        doubted = pacer.doubts(_long_waits(paces, planned, self._moment)) if is_repair else set()
-        last_woken = self._read_jobs({pace.woken for pace in paces.values() if pace.woken is not None})
+        this_round = Round(self._connection, self._tables, self._lists, pacer, self._moment, self._room)
         found: dict[int, str] = {}
-        for key, pace in paces.items():
-            alarm = alarms.get(key) or Alarm(pace.throttle, 0.0, pace.woken)
-            last = last_woken.get(pace.woken or 0)
-            ids = self._round(pacer, pace, alarm, planned[key], last, is_doubted=pace.throttle in doubted)
+        for key, (pace, alarm, ids) in this_round.decide(self._paces, alarms).items():
+            if not pace.throttle.is_per_worker:  # each worker remembers for itself what it has woken
+                self._paces[key] = pace
+            if alarm is not None:
+                self.alarms[key] = alarm
             found |= dict.fromkeys(ids, key)
         return found
 
-    def _round(
-        self, pacer: Pacer, pace: Pace, alarm: Alarm, planned: datetime, last: sa.Row[Any] | None, *, is_doubted: bool
-    ) -> list[int]:
-        """
-        Choose the waiters of one throttle to wake, and its next alarm.
-        """
-        throttle = pace.throttle
-        key = throttle.key
-        heads = self._lists.first(list_of(key), 1, pace.floor)
-        is_served = bool(heads) and pacer.serves(heads[0].name, heads[0].queue)
-        alarm = alarm._replace(throttle=throttle, woken=pace.woken, is_backup=False)
-        if not heads and pace.is_doubted and last is not None and (last.is_due or last.has_lease):
-            self.alarms[key] = alarm._replace(delay=PATIENCE)
-        if not heads or (throttle.is_per_worker and not is_served):
-            return []
-        if throttle.is_per_worker and self._room is None and pacer.worker is not None:  # see `Pacer.for_claim`
-            self.alarms[key] = alarm._replace(delay=0.0)
-            return []
-        if is_doubted and is_served:
-            pace = self._paces[key] = replace(pace, is_doubted=True)
-
-        now = pacer.clock()
-        step = next_step(pace, planned, self._moment, _state_of(last, heads[0]), last=alarm.last, now=now)
-        self.alarms[key] = alarm._replace(delay=step.again_in)
-        if not step.permits:
-            return []
-        permits = step.permits
-        delay = step.again_in
-        if throttle.is_per_worker and self._room is not None and permits > self._room:
-            permits = self._room
-            delay = 0.0
-        size = pacer.registry.chunk_sizes.get(heads[0].name, 1)  # a chunk needs one permit
-        count = min(permits, max(MAX_WOKEN // size, 1)) * size
-        waiters = heads if count == 1 else self._lists.first(list_of(key), count, pace.floor)
-        if not waiters:  # deleted in the meantime
-            return []
-        chosen = choose_waiters(self._connection, self._tables, pace, waiters, order=pacer.queues, turns=alarm.turns)
-        self._lists.offer(list_of(key), chosen.priorities)
-        ids = list(chosen.priorities)
-        self.alarms[key] = Alarm(throttle, delay, ids[-1], Round(now, permits, planned), chosen.turns)
-        self._paces[key] = replace(pace, woken=None if throttle.is_per_worker else ids[-1])
-        return ids
-
-    def _read_planned(self, paces: Mapping[str, Pace], worker: str | None) -> dict[str, datetime]:
-        rows = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
-        states = read_states(self._connection, self._tables, set(rows.values()))
-        return {key: states[row] for key, row in rows.items()}
-
-    def _read_jobs(self, ids: Set[int]) -> dict[int, sa.Row[Any]]:
-        query = _jobs(self._tables, self._database)
-        groups = in_groups(sorted(ids))
-        return {row.id: row for group in groups for row in self._connection.execute(query, {"ids": group}).all()}
-
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
-        empty = self._lists.flush(woken)
+        with_keyless = {list_of(key) for key, pace in self._paces.items() if pace.has_several_fair_keys}
+        empty = self._lists.flush(woken, with_keyless)
         ended = []
         changed = []
         for key, pace in self._paces.items():
@@ -238,8 +175,8 @@ class Throttles(Gate):
         if pacer is None:
             return {}
         paces, moment = paces_in(self._connection.execute(all_paces(self._tables)).all(), self._journal)
-        planned = self._read_planned(paces, pacer.worker)
-        doubted = pacer.doubts(_long_waits(paces, planned, moment))
+        planned = read_planned(self._connection, self._tables, paces, pacer.worker)
+        doubted = doubted_throttles(pacer, paces, planned, moment)
         found = {}
         for key, pace in paces.items():
             throttle = pace.throttle
@@ -262,26 +199,11 @@ class Throttles(Gate):
             return Blocker(reason, None)
         throttle = paces[key].throttle
         details = _describe(throttle, shows_keys=shows_keys)
-        planned = self._read_planned(paces, None)[key]
+        planned = read_planned(self._connection, self._tables, paces, None)[key]
         if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
             at = planned - (throttle.burst - 1) * throttle.interval
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
         return Blocker(f"{reason}: {details}", None)
-
-
-def _long_waits(paces: Mapping[str, Pace], planned: Mapping[str, datetime], moment: datetime) -> dict[Throttle, float]:
-    shared = {key: pace.throttle for key, pace in paces.items() if not pace.throttle.is_per_worker}
-    waits = {throttle: seconds_to_wait(throttle, planned[key], moment) for key, throttle in shared.items()}
-    return {throttle: wait for throttle, wait in waits.items() if wait > LONG_WAIT}
-
-
-def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> Woken:
-    if woken is None:
-        return Woken.ENDED
-    if woken.is_due:  # a more urgent job may get a slot although that one does not
-        return Woken.UNCLAIMED if woken.priority >= head.priority else Woken.UNDER_WAY
-    is_back = woken.is_parked and key_of_list(woken.holder) is not None
-    return Woken.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else Woken.ENDED
 
 
 def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
@@ -299,11 +221,3 @@ def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
     if job:
         return f"{settings} for {job}"
     return f"{settings} for the key {key}" if shows_keys and not key.startswith("sha256:") else settings
-
-
-@built_once
-def _jobs(tables: Tables, database: Database) -> Query:
-    jobs = tables.jobs
-    states = (jobs.c.available_at <= now()).label("is_due"), is_parked(jobs).label("is_parked")
-    query = sa.select(jobs.c.id, jobs.c.priority, waits_for(jobs).label("holder"), has_lease(jobs).label("has_lease"))
-    return by_primary_key(query.add_columns(*states).where(database.among(jobs.c.id)), jobs)

@@ -20,6 +20,7 @@ from .._driver.states import is_parked, waits_for
 from .._jobs.delivery import Limit
 
 __all__ = [
+    "KEYLESS",
     "first_waiters",
     "rank_of",
     "read_waiters",
@@ -31,8 +32,13 @@ __all__ = [
 ]
 
 
-def waiter_prefix(limit: str) -> str:
-    return f"{limit}/wait/"
+WAITING = "wait"
+KEYLESS = "none"
+"""The part of a list with a second row for waiters without a fair key. No index of the jobs table finds those."""
+
+
+def waiter_prefix(limit: str, part: str = WAITING) -> str:
+    return f"{limit}/{part}/"
 
 
 def waiter_rank(priority: object, id: int) -> int:
@@ -43,11 +49,11 @@ def waiter_rank(priority: object, id: int) -> int:
     return level * 10**17 + id
 
 
-def waiter_key(limit: str, priority: object, id: int) -> str:
+def waiter_key(limit: str, priority: object, id: int, part: str = WAITING) -> str:
     """
     The key of a waiter's row.
     """
-    return f"{limit}/wait/{waiter_rank(priority, id):020d}"
+    return f"{limit}/{part}/{waiter_rank(priority, id):020d}"
 
 
 def rank_of(waiter: str) -> int:
@@ -63,20 +69,28 @@ def read_waiters(
     floor: int,
     after: str | None = None,
     with_names: bool = False,
+    part: str = WAITING,
 ) -> Sequence[sa.Row[Any]]:
     """
     The first waiters of a limit from this rank on.
 
     `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
     """
-    prefix = waiter_prefix(limit)
+    prefix = waiter_prefix(limit, part)
     after = after or f"{prefix}{max(floor - 1, 0):020d}"
     values = {"prefix": prefix, "after": after, "last": prefix + "9" * 20, "count": count}
     return connection.execute(_waiters(tables, with_names), values).all()
 
 
 def first_waiters(
-    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, with_names: bool = False
+    connection: sa.Connection,
+    tables: Tables,
+    limit: str,
+    count: int,
+    *,
+    floor: int,
+    with_names: bool = False,
+    part: str = WAITING,
 ) -> tuple[list[sa.Row[Any]], list[str]]:
     """
     The first waiters whose jobs are still parked for this limit, and the keys of the other rows that were read.
@@ -86,9 +100,9 @@ def first_waiters(
     page = count
     after = None
     while True:
-        rows = read_waiters(connection, tables, limit, page, floor=floor, after=after, with_names=with_names)
+        rows = read_waiters(connection, tables, limit, page, floor=floor, after=after, with_names=with_names, part=part)
         for row in rows:
-            if row.key != waiter_key(row.waits_for, row.priority, row.job_id):
+            if row.key != waiter_key(row.waits_for, row.priority, row.job_id, part):
                 stale.append(row.key)
             elif len(found) < count:
                 found.append(row)
@@ -128,12 +142,14 @@ def waiters_in_turn(
     *,
     lane: tuple[str, int],
     had_turn: str | None,
+    keyless: Sequence[int] = (),
 ) -> tuple[list[int], str]:
     """
     As many waiters of a lane as there are in `oldest`, and the fair key that has had its turn then.
 
     Args:
         had_turn: the fair key after which to begin.
+        keyless: waiters without a key that get such a turn too.
         oldest: the first waiters, all of that priority. One without a key or of another queue gets a turn in each
             round.
     """
@@ -151,9 +167,10 @@ def waiters_in_turn(
         if row is None:
             head = next(id for id in oldest if id not in chosen)
             is_in_round = str(connection.scalar(sa.select(jobs.fair_key).where(jobs.id == head))).startswith(low)
-            row = first_after(low) if is_in_round else None
+            other = next((id for id in keyless if id not in chosen), None) if is_in_round else head
+            row = first_after(low) if other is None else None
             if row is None:
-                chosen.append(head)
+                chosen.append(other or head)
                 key = low
                 continue
             if not chosen and row.fair_key == key:  # no other key waits

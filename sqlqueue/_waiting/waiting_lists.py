@@ -13,13 +13,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, in_groups, lock_or_insert
+from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
 from .._database.schema import Tables
 from .._driver.states import PARKED
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .limit_rows import HAS_WAITING, LOCK, locking_limits
-from .waiters import first_waiters, rank_of, waiter_key
+from .waiters import KEYLESS, first_waiters, rank_of, waiter_key
 
 __all__ = ["WaitingLists"]
 
@@ -36,6 +36,7 @@ class WaitingLists:
         self._locked: set[str] = set()
         self._added: defaultdict[str, dict[str, int]] = defaultdict(dict)
         """By list, the keys and job ids of new waiters."""
+        self._keyless: dict[str, int] = {}
         self._heads: dict[str, dict[int, str]] = {}
         """By list, the job ids and keys of the waiters that were read. One more is read than is woken."""
         self._obsolete: set[str] = set()
@@ -52,6 +53,12 @@ class WaitingLists:
     def add(self, name: str, job: Delivery) -> None:
         self._added[name][waiter_key(name, job.priority, job.id)] = job.id
 
+    def add_keyless(self, name: str, job: Delivery) -> None:
+        """
+        Let `first_keyless` find a job that has been added.
+        """
+        self._keyless[waiter_key(name, job.priority, job.id, KEYLESS)] = job.id
+
     def discard(self, name: str, ending: Ending) -> None:
         self._obsolete.add(waiter_key(name, ending.priority, ending.id))
 
@@ -63,6 +70,15 @@ class WaitingLists:
         self._obsolete.update(stale)
         self._heads[name] = {row.id: row.key for row in rows}
         return rows[:count]
+
+    def first_keyless(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
+        """
+        Like `first`, among the jobs of `add_keyless`.
+        """
+        connection = self._connection
+        rows, stale = first_waiters(connection, self._tables, name, count, floor=floor, with_names=True, part=KEYLESS)
+        self._obsolete.update(stale)
+        return rows
 
     def offer(self, name: str, priorities: Mapping[int, int]) -> None:
         """
@@ -77,17 +93,23 @@ class WaitingLists:
         read = [rank_of(key) for key in self._heads[name].values()] if name in self._heads else [before]
         return min([*read, *map(rank_of, self._added.get(name, ()))], default=before)
 
-    def flush(self, woken: Set[int]) -> set[str]:
+    def flush(self, woken: Set[int], with_keyless: Set[str] = frozenset()) -> set[str]:
         """
-        Write the changes. Returns the lists that are empty, and thus deleted.
+        Write the changes, after the jobs were woken. Returns the lists that are empty, and thus deleted.
+
+        Args:
+            with_keyless: the lists for which `add_keyless` may ever have been called.
         """
         for name in self._locked - self._added.keys() - self._heads.keys():
             self.first(name, 0)
         empty = {name for name, head in self._heads.items() if head.keys() <= woken and name not in self._added}
         self._obsolete.update(name + LOCK for name in empty)
+        for name in empty & with_keyless:  # none of these rows has a parked job any more, so all are read
+            self.first_keyless(name, MAX_IDS_PER_STATEMENT)
         self._obsolete.update(key for head in self._heads.values() for id, key in head.items() if id in woken)
         for keys in in_groups(sorted(self._obsolete)):
             self._connection.execute(self._database.delete_by_key(self._tables.keys), {"ids": keys})
-        if rows := [{"key": key, "job_id": id} for added in self._added.values() for key, id in added.items()]:
+        parts = (*self._added.values(), self._keyless)
+        if rows := [{"key": key, "job_id": id} for added in parts for key, id in added.items()]:
             self._database.insert_missing(self._connection, self._tables.keys, rows)
         return empty

@@ -35,7 +35,7 @@ class RateLimited(Throttling):
 
     Starts are spaced evenly, one every `per / limit`. After a pause up to `burst` jobs may start at once. So in any `t`
     seconds, by the database's clock, at most `burst + t * limit / per` jobs get a permit. No handler starts before its
-    permit. A job whose permit arrives more than 0.25 s late is released.
+    permit. A job that its worker holds up for 0.25 s after it has got a permit is released.
 
     A job waits in its slot for a permit that comes in a moment. Other jobs are parked, and each permit goes to the one
     that would be next anyway: by queue and priority, then by turns of fair keys, then in the order of their pushes.

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlqueue import Fixed, JobContext, Queue, Release
 from sqlqueue.middleware import RateLimited, SkipIf, ThrottlesExceptions
 from sqlqueue.testing import Clock
-from tests.support.internals import RateOfEachWorker, own_database, tables_of
+from tests.support.internals import RateOfEachWorker, asking, own_database, tables_of
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import jobs_in, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
@@ -89,7 +89,8 @@ class Fleet:
 
 
 @pytest.fixture
-def fleet(queue, database):
+def fleet(queue, database, monkeypatch):
+    monkeypatch.setattr(asking, "MAX_REMEMBERED", 0)  # it goes by the real clock
     with ExitStack() as stack:
         fleet = Fleet(queue, database.url, stack)
         yield fleet
@@ -140,6 +141,39 @@ def test_fair_keys_take_turns(fleet, key):
     fleet.push("c0", fair_by="c")
     fleet.work(4)
     assert [label for _ in range(7) for label in fleet.wait()] == ["a1", "b0", "c0", "a2", "b1", "a3", "a4"]
+
+
+@pytest.mark.parametrize(("backlog", "newcomer"), [("tenant", None), (None, "tenant")])
+def test_jobs_without_a_fair_key_count_as_one_more_key(fleet, observer, backlog, newcomer):
+    fleet.deploy(hourly())
+    fleet.push(*"aaaaaa", fair_by=backlog)
+    fleet.work()
+    fleet.push(*"bb", fair_by=newcomer)
+    fleet.work(4)
+    started = "".join(label for _ in range(7) for label in fleet.wait())
+    assert started in ("ababaaa", "babaaaa")
+    assert list(keys_in(observer, fleet.queue)) == ["rate:job/"]
+
+
+def test_the_rows_of_jobs_without_a_fair_key_end_with_their_list(fleet, observer):
+    fleet.deploy(hourly())
+    fleet.push(*"aa", fair_by="tenant")
+    fleet.push(*"bb")
+    fleet.work()
+    assert fleet.queue.clear("default") == 3
+    assert list(keys_in(observer, fleet.queue)) == ["rate:job/"]
+
+
+def test_an_urgent_job_does_not_restart_the_turns_of_fair_keys(fleet):
+    fleet.deploy(hourly())
+    for key in "abc":
+        fleet.push(*key * 5, fair_by=key)
+    started = fleet.work(4)
+    for _ in range(3):
+        started += fleet.wait()
+        fleet.push("urgent", priority=1, fair_by="a")
+        started += fleet.work(4) + fleet.wait()
+    assert sorted(started[1::2]) == ["a", "b", "c"]
 
 
 def test_queues_come_in_the_order_of_the_worker(fleet):
@@ -282,6 +316,24 @@ def test_another_worker_takes_over_the_alarm(fleet, heir):
     assert fleet.wait() == ["c"]
 
 
+def test_a_worker_takes_over_the_alarm_although_new_jobs_take_every_permit(fleet):
+    first = fleet.deploy(hourly())
+    fleet.push("first", "waiter")
+    fleet.work()
+    fleet.stop(first)
+    fleet.deploy(hourly()).stalled.add("maintenance")
+    fleet.push("new")
+    fleet.work(1)
+    for _ in range(3):
+        Clock(fleet.queue).advance(HOUR)
+        fleet.push("new")
+        assert fleet.work(4) == ["new"]
+        fleet.workers[0].now += HOUR + 1
+        fleet.work()
+    assert not fleet.workers[0].services.consumer.pacer.alarm_of("rate:job/").is_backup
+    assert fleet.wait(HOUR) == ["waiter"]
+
+
 def test_one_worker_wakes_the_waiters_for_all(fleet):
     for _ in range(3):
         worker = fleet.deploy(hourly())
@@ -300,6 +352,18 @@ def test_a_woken_job_is_claimed_at_once_although_searches_are_slow(fleet, monkey
     fleet.work()
     monkeypatch.setattr("sqlqueue._consumer.budget.Budget.pause", lambda *arguments, **options: 5.0)
     assert fleet.wait() == ["b"]
+
+
+def test_one_refusal_answers_the_jobs_behind_it_but_none_that_could_come_first(fleet, monkeypatch):
+    asked, take_permits = [], asking.take_permits
+    monkeypatch.setattr(asking, "MAX_REMEMBERED", HOUR)
+    monkeypatch.setattr(asking, "take_permits", lambda *args, **options: asked.append(1) or take_permits(*args, **options))
+    fleet.deploy(hourly())
+    fleet.push(*labels("a", 30))
+    assert (fleet.work(), len(asked)) == (["a0"], 2)
+    fleet.push("urgent", priority=1)
+    assert (fleet.work(4), len(asked)) == ([], 3)
+    assert [fleet.wait(), fleet.wait()] == [["urgent"], ["a1"]]
 
 
 def test_a_permit_costs_no_more_statements_behind_a_longer_backlog(fleet):

@@ -132,6 +132,9 @@ class KnownLanes:
         Lower the low-water marks for a job that is back at its old position.
         """
         if lane := self.find(queue, priority):
+            # SQLite compares timestamps as text. It keeps no dead rows, so the whole lane is cheap to read.
+            start = "" if isinstance(lane.first, str) else due
             for prefetch in (False, True):
-                if (mark := self.mark(lane, prefetch)) is not None:
-                    self.low_water_marks[lane, prefetch] = min(mark, (due, 0))
+                mark = self.mark(lane, prefetch)
+                if mark is not None and in_utc(mark[0]) >= due:  # a mark is a timestamp as the driver reads it
+                    self.low_water_marks[lane, prefetch] = (start, 0)

@@ -1,0 +1,185 @@
+"""
+A round: one transaction chooses the waiters for the next permits of some throttles, and their next alarms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from .._database import Database, by_primary_key, database_of, in_groups, now
+from .._database.controls import list_controls, paused_queues
+from .._database.schema import Query, Tables, built_once
+from .._driver.states import has_lease, is_parked, waits_for
+from .._jobs.throttles import Throttle
+from .pacer import Alarm, Pacer
+from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Woken, next_step, seconds_to_wait
+from .precedence import Precedence
+from .throttle_rows import Pace, key_of_list, list_of, read_planned
+from .waiting_lists import WaitingLists
+
+__all__ = ["Decision", "Round", "doubted_throttles"]
+
+LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether a deploy has changed anything
+
+
+class Decision(NamedTuple):
+    pace: Pace
+    alarm: Alarm | None
+    """None if this worker has no more to do for the throttle."""
+    ids: Sequence[int] = ()
+    """The jobs to wake."""
+
+
+@dataclass(eq=False)
+class Round:
+    """
+    Args:
+        _moment: the database's time.
+        _room: how many jobs the worker can take for each of its own rates. None in a repair.
+    """
+
+    _connection: sa.Connection
+    _tables: Tables
+    _lists: WaitingLists
+    _pacer: Pacer
+    _moment: datetime
+    _room: int | None
+
+    def decide(self, paces: Mapping[str, Pace], alarms: Mapping[str, Alarm]) -> dict[str, Decision]:
+        """
+        Decide for the throttles, by key, unless another worker has taken them over. Their lists must be locked.
+        """
+        is_repair = self._room is None
+        ours = {}
+        for key, pace in paces.items():
+            own_woken = alarms[key].woken if key in alarms else None
+            if pace.throttle.is_per_worker:
+                ours[key] = replace(pace, woken=own_woken)
+            elif is_repair or own_woken == pace.woken:
+                ours[key] = pace
+        planned = read_planned(self._connection, self._tables, ours, self._pacer.worker)
+        doubted = doubted_throttles(self._pacer, ours, planned, self._moment) if is_repair else set()
+        jobs = self._read_jobs({pace.woken for pace in ours.values() if pace.woken is not None})
+        decisions = {}
+        for key, pace in ours.items():
+            alarm = alarms.get(key) or Alarm(pace.throttle, 0.0, pace.woken)
+            last = jobs.get(pace.woken or 0)
+            decisions[key] = self._decide(pace, alarm, planned[key], last, is_doubted=pace.throttle in doubted)
+        return decisions
+
+    def _decide(
+        self, pace: Pace, alarm: Alarm, planned: datetime, last: sa.Row[Any] | None, *, is_doubted: bool
+    ) -> Decision:
+        """
+        Args:
+            last: the job that was woken last, if it still exists.
+        """
+        throttle = pace.throttle
+        heads = self._lists.first(list_of(throttle.key), 1, pace.floor)
+        own = alarm._replace(throttle=throttle, woken=pace.woken, is_backup=False)
+        if not heads:
+            # A doubt has to last until the job that was woken for it has asked.
+            is_awaited = pace.is_doubted and last is not None and (last.is_due or last.has_lease)
+            return Decision(pace, own._replace(delay=PATIENCE) if is_awaited else None)
+        (head,) = heads
+        is_served = self._pacer.serves(head.name, head.queue)
+        if throttle.is_per_worker:
+            if not is_served:
+                return Decision(pace, None)
+            if self._room is None and self._pacer.worker is not None:  # see `Pacer.for_claim`
+                return Decision(pace, own._replace(delay=0.0))
+        elif is_doubted:
+            pace = replace(pace, is_doubted=pace.is_doubted or is_served)
+        elif alarm.is_backup and (later := _stand_by(alarm, pace, planned, self._moment)) is not None:
+            return Decision(pace, later)
+
+        now = self._pacer.clock()
+        step = next_step(pace, planned, self._moment, _state_of(last, head), last=alarm.last, now=now)
+        permits = step.permits
+        own = own._replace(delay=step.again_in)
+        if not permits:
+            return Decision(pace, own)
+        if throttle.is_per_worker and self._room is not None and permits > self._room:
+            permits = self._room
+            own = own._replace(delay=0.0)
+        return self._wake(pace, own, head, LastRound(now, permits, planned))
+
+    def _wake(self, pace: Pace, alarm: Alarm, head: sa.Row[Any], this_round: LastRound) -> Decision:
+        """
+        Choose the waiters for the permits of this round.
+        """
+        name = list_of(pace.throttle.key)
+        size = self._pacer.registry.chunk_sizes.get(head.name, 1)  # a chunk needs one permit
+        count = min(this_round.permits, max(MAX_WOKEN // size, 1)) * size
+        first = [head] if count == 1 else self._lists.first(name, count, pace.floor)
+        if not first:  # deleted in the meantime
+            return Decision(pace, alarm)
+        paused = self._paused if pace.has_several_queues else set()
+        if not paused.isdisjoint(row.queue for row in first):
+            # They would use no permit. Waking them takes them off the list until their queue is resumed.
+            many = self._lists.first(name, max(MAX_WOKEN, count), pace.floor)
+            return Decision(pace, alarm._replace(delay=0.0), [row.id for row in many if row.queue in paused])
+        precedence = Precedence(self._connection, self._tables, self._lists, self._pacer.queues, paused)
+        priorities, turns = precedence.choose(pace, first, alarm.turns)
+        self._lists.offer(name, priorities)
+        ids = list(priorities)
+        return Decision(
+            replace(pace, woken=ids[-1]), Alarm(pace.throttle, alarm.delay, ids[-1], this_round, turns), ids
+        )
+
+    @cached_property
+    def _paused(self) -> Set[str]:
+        return paused_queues(list_controls(self._connection, self._tables))
+
+    def _read_jobs(self, ids: Set[int]) -> dict[int, sa.Row[Any]]:
+        query = _jobs(self._tables, database_of(self._connection.dialect))
+        groups = in_groups(sorted(ids))
+        return {row.id: row for group in groups for row in self._connection.execute(query, {"ids": group}).all()}
+
+
+def doubted_throttles(
+    pacer: Pacer, paces: Mapping[str, Pace], planned: Mapping[str, datetime], moment: datetime
+) -> set[Throttle]:
+    """
+    The shared throttles with a long wait that this worker's code does not explain.
+    """
+    shared = {key: pace.throttle for key, pace in paces.items() if not pace.throttle.is_per_worker}
+    waits = {throttle: seconds_to_wait(throttle, planned[key], moment) for key, throttle in shared.items()}
+    return pacer.doubts({throttle: wait for throttle, wait in waits.items() if wait > LONG_WAIT})
+
+
+def _stand_by(alarm: Alarm, pace: Pace, planned: datetime, moment: datetime) -> Alarm | None:
+    """
+    A backup's next alarm, or None if it has to take over. The other worker is preferred: it knows whose turn it is.
+
+    That worker is gone if a permit is overdue, or if new jobs keep taking the permits.
+    """
+    wait = seconds_to_wait(pace.throttle, planned, moment)
+    has_missed = alarm.woken == pace.woken and alarm.last.planned not in (None, planned)
+    missed = alarm.missed + has_missed
+    if not wait or missed > 1:  # the first may have been the permit of the last woken job
+        return None
+    return alarm._replace(delay=wait + BACKUP_DELAY, woken=pace.woken, last=LastRound(planned=planned), missed=missed)
+
+
+def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> Woken:
+    if woken is None:
+        return Woken.ENDED
+    if woken.is_due:  # a more urgent job may get a slot although that one does not
+        return Woken.UNCLAIMED if woken.priority >= head.priority else Woken.UNDER_WAY
+    is_back = woken.is_parked and key_of_list(woken.holder) is not None
+    return Woken.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else Woken.ENDED
+
+
+@built_once
+def _jobs(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs
+    states = (jobs.c.available_at <= now()).label("is_due"), is_parked(jobs).label("is_parked")
+    query = sa.select(jobs.c.id, jobs.c.priority, waits_for(jobs).label("holder"), has_lease(jobs).label("has_lease"))
+    return by_primary_key(query.add_columns(*states).where(database.among(jobs.c.id)), jobs)
