@@ -1,0 +1,164 @@
+"""
+The code of the application as values: its jobs and their middleware, before and after a deploy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from random import Random
+
+SKIP, SPACER = "skip", "spacer"
+"""Middleware: `SkipIf`, and one that only separates two rate limits."""
+CHUNKED_QUEUE = "high"
+
+
+@dataclass(frozen=True)
+class Rate:
+    name: str
+    interval: float
+    burst: int = 1
+    key: str = "text"
+    """Or "default", "function" for one key for each tenant, or "worker" for a rate of each worker."""
+
+
+@dataclass(frozen=True)
+class Breaker:
+    name: str
+    pause: float
+    key: str = "text"
+
+
+@dataclass(frozen=True)
+class Kind:
+    """A registered job."""
+
+    name: str
+    layers: tuple[Rate | Breaker | str, ...] = ()
+    limit: int | None = None
+    chunk_size: int | None = None
+    is_transactional: bool = False
+
+    @property
+    def rates(self) -> list[Rate]:
+        return [layer for layer in self.layers if isinstance(layer, Rate)]
+
+    @property
+    def breaker(self) -> Breaker | None:
+        return next((layer for layer in self.layers if isinstance(layer, Breaker)), None)
+
+
+@dataclass
+class Scenario:
+    kinds: list[Kind]
+    deployed: list[Kind] | None = None
+    """The same jobs after a deploy, if there is one."""
+    backlog: int = 0
+    """How many jobs the producer keeps queued. By default that follows from the rate."""
+    queues: tuple[str, ...] = ("high",)
+    operators: tuple[str, ...] = ()
+    """Those that it is sure to have."""
+    has_order_keys: bool = False
+    replaces: bool = False
+
+
+SCENARIOS: dict[str, Callable[[Random], Scenario]] = {}
+
+
+def scenario(function: Callable[[Random], Scenario]) -> Callable[[Random], Scenario]:
+    SCENARIOS[function.__name__] = function
+    return function
+
+
+def some_rate(random: Random, name: str = "a", key: str | None = None, intervals: tuple[float, ...] = (0.05, 0.125, 0.3, 0.5)) -> Rate:
+    return Rate(name, random.choice(intervals), random.choice((1, 1, 1, 3)), key or random.choice(("text", "default")))
+
+
+@scenario
+def one_rate(random: Random) -> Scenario:
+    rate = some_rate(random, key="text")
+    return Scenario([Kind("plain", (rate,)), Kind("transactional", (rate,), is_transactional=True)])
+
+
+@scenario
+def replacements(random: Random) -> Scenario:
+    return Scenario([Kind("plain"), Kind("transactional", is_transactional=True)], replaces=True, operators=("cancel_running", "withdraw"))
+
+
+@scenario
+def changed_rate(random: Random) -> Scenario:
+    new = some_rate(random, key=random.choice(("text", "default", "function", "worker")), intervals=(0.125, 0.3))
+    old = replace(new, interval=random.choice((60, 60, 1, 0.05)), burst=1)
+    is_removed = random.random() < 0.3
+    return Scenario([Kind("plain", (old,))], [Kind("plain", () if is_removed else (new,))], backlog=40)
+
+
+@scenario
+def breaker(random: Random) -> Scenario:
+    layers = (Breaker("b", random.choice((0.7, 2))), *[some_rate(random, intervals=(0.05, 0.125))] * random.randrange(2))
+    return Scenario([Kind("plain", layers)], backlog=30)
+
+
+@scenario
+def skipped_waiters(random: Random) -> Scenario:
+    return Scenario([Kind("plain", (SKIP, some_rate(random, intervals=(0.125, 0.3))))], backlog=40, operators=("doom",))
+
+
+@scenario
+def two_rates(random: Random) -> Scenario:
+    """Some jobs need both, and others only one."""
+    first, second = some_rate(random, "a", "text", (0.125, 0.3)), some_rate(random, "b", "text", (0.125, 0.2, 0.3))
+    both = Kind("both", random.choice(((first, second), (first, second), (first, SPACER, second))))
+    return Scenario([both, *random.sample([Kind("first", (first,)), Kind("second", (second,))], random.choice((1, 2)))])
+
+
+@scenario
+def chunks(random: Random) -> Scenario:
+    return Scenario([Kind("chunked", (some_rate(random, intervals=(0.2, 0.5)),), chunk_size=4)], backlog=40)
+
+
+@scenario
+def each_worker(random: Random) -> Scenario:
+    return Scenario([Kind("plain", (Rate("a", random.choice((0.125, 0.3, 0.5)), key="worker"),))], backlog=40)
+
+
+@scenario
+def gated_replacements(random: Random) -> Scenario:
+    layers = (some_rate(random, key="text", intervals=(0.125, 0.3)),) * random.randrange(2)
+    kinds = [Kind("plain", layers, limit=random.choice((None, 1, 2))), Kind("transactional", layers, is_transactional=True)]
+    return Scenario(kinds, replaces=True, has_order_keys=random.random() < 0.6)
+
+
+@scenario
+def paused_queue(random: Random) -> Scenario:
+    return Scenario([Kind("plain", (some_rate(random, intervals=(0.125, 0.3)),))], queues=("high", "low"), operators=("pause",))
+
+
+@scenario
+def changed_pause(random: Random) -> Scenario:
+    new = random.choice(((Breaker("b", 1),), ()))
+    return Scenario([Kind("plain", (Breaker("b", 60),))], [Kind("plain", new)], backlog=30)
+
+
+@scenario
+def gated_rate(random: Random) -> Scenario:
+    limit = random.choice((None, 1, 2))
+    return Scenario([Kind("plain", (some_rate(random, intervals=(0.125, 0.3)),), limit=limit)], has_order_keys=limit is None)
+
+
+@scenario
+def key_function(random: Random) -> Scenario:
+    return Scenario([Kind("plain", (some_rate(random, key="function", intervals=(0.2, 0.5)),))], backlog=30)
+
+
+@scenario
+def two_default_keys(random: Random) -> Scenario:
+    """As in "ten a second, and 200 a minute"."""
+    fast, slow = Rate("a", 0.1, key="default"), Rate("b", 0.3, burst=8, key="default")
+    first, second = random.sample((fast, slow), 2)
+    return Scenario([Kind("plain", random.choice(((first, second), (first, SPACER, second))))], backlog=20)
+
+
+@scenario
+def emptied_backlog(random: Random) -> Scenario:
+    return Scenario([Kind("plain", (some_rate(random),))], operators=("empty",))

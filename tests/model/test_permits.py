@@ -1,0 +1,149 @@
+"""
+Rate limits, circuit breakers and replacing pushes keep their guarantees in the simulation. See README.md in this folder.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections import Counter
+from collections.abc import Iterator
+from itertools import count, islice
+
+import pytest
+
+from tests.model.simulation.permits.scenarios import SCENARIOS
+from tests.model.simulation.permits.world import PermitWorld
+from tests.model.simulation.world import OLD_SNAPSHOT_SEEDS
+
+SEEDS = {"sqlite": 0, "postgresql": 150, "mysql": 300, "mariadb": 450}
+"""The first one on each database."""
+MAX_SEEDS, NIGHTLY_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
+MAIN_SITUATIONS = (
+    *("permit by priority", "permit by turn", "skipped waiter", "two permits after a wait", "full chunk", "permit by worker"),
+    *("start after a pause", "start after a deploy", "waiter removed by cancel", "death"),
+    *("replacement", "replacement of a cancelled job", "push after a deleted replacement"),
+)
+SITUATIONS = (
+    *MAIN_SITUATIONS,
+    *("permit by text", "permit by default", "permit by function", "permit beside a paused queue", "permit with a limit or an order key"),
+    *(f"waiter removed by {action}" for action in ("delete", "clear", "hand", "replace")),
+    *("replacement of a retried job", "replacement of an abandoned job", "replacement of a transactional job", "several replacements"),
+    *("freeze", "cut-off", "stop with jobs", "lost answer, applied", "lost answer, not applied"),
+)
+
+
+def seeds_of(scenario: str, first: int = 0) -> Iterator[int]:
+    return (seed for seed in count(first) if list(SCENARIOS)[seed % len(SCENARIOS)] == scenario)
+
+
+def simulate_until(situations, simulate, seeds):
+    reached = Counter()
+    for seed in seeds:
+        reached += simulate(seed, PermitWorld).history.reached
+        if not (missing := [situation for situation in situations if not reached[situation]]):
+            return
+    pytest.fail(f"no seed has reached {missing}")
+
+
+@pytest.mark.slow
+@pytest.mark.any_database
+def test_permits_and_replacements_keep_the_guarantees(simulate, server):
+    simulate_until(MAIN_SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS))
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_permits_and_replacements_keep_the_guarantees_on_each_server(simulate, server):
+    if server.name == "postgresql":
+        simulate_until(["pace in the journal"], simulate, islice(seeds_of("one_rate", OLD_SNAPSHOT_SEEDS.start), 5))
+    else:
+        simulate_until(["permit after a wait"], simulate, islice(seeds_of("one_rate", SEEDS[server.name]), 5))
+    simulate_until(["replacement"], simulate, islice(seeds_of("replacements", SEEDS[server.name]), 5))
+
+
+@pytest.mark.nightly
+def test_permits_and_replacements_keep_the_guarantees_in_all_situations(simulate, server):
+    simulate_until(SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS))
+
+
+@pytest.mark.nightly
+def test_permits_and_replacements_keep_the_guarantees_with_new_seeds(simulate):
+    given, first = os.environ.get("SQLQUEUE_TEST_SEED"), secrets.randbits(32)
+    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + NIGHTLY_SEEDS):
+        simulate(seed, PermitWorld)
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("sqlite")
+def test_a_seed_with_permits_replays_exactly(simulate):
+    def trace():
+        return [line for line in simulate(0, PermitWorld).scheduler.trace if " logs: " not in line]
+
+    assert trace() == trace()
+
+
+def nothing(*arguments, **options):
+    return None
+
+
+def rank_by_id(priority, id):
+    return id
+
+
+def oldest_first(connection, tables, name, oldest, **options):
+    return list(oldest), ""
+
+
+def one_more_permit(throttle, planned, moment):
+    return max(moment, planned - throttle.burst * throttle.interval)
+
+
+WAITING, UNUSED, OVERTAKEN, LATE = "sqlqueue._waiting", "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
+FAULTS = {
+    "waiters ignore priorities": ("one_rate", f"{WAITING}.waiters.waiter_rank", rank_by_id, OVERTAKEN),
+    "fair keys take no turns": ("one_rate", f"{WAITING}.precedence.waiters_in_turn", oldest_first, "R1 .* has had the turn"),
+    "any job reserves a permit": ("key_function", f"{WAITING}.permits._Bucket._is_first", lambda *arguments: True, OVERTAKEN),
+    "a burst is too large": ("one_rate", f"{WAITING}.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
+    "no alarm rings": ("one_rate", f"{WAITING}.pacer.Pacer.update", nothing, UNUSED),
+    "nobody takes over": ("each_worker", f"{WAITING}.throttles.Throttles.stalls", lambda *arguments: {}, UNUSED),
+    "skipped waiters are woken one by one": ("skipped_waiters", f"{WAITING}.pacing.GROWTH", 1, UNUSED),
+    "paused waiters get permits": ("paused_queue", f"{WAITING}.rounds.paused_queues", lambda controls: frozenset(), UNUSED),
+    "an old rate stays": ("changed_rate", f"{WAITING}.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
+    "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
+    "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R1 .* starts during"),
+    "one item is woken for a chunk": (
+        "chunks",
+        f"{WAITING}.precedence.Precedence.choose",
+        lambda self, pace, rows, turns: ({rows[0].id: rows[0].priority}, turns),
+        "R1 the chunk",
+    ),
+    "a pace outlives its waiters": (
+        "one_rate",
+        f"{WAITING}.throttles.pace_key",
+        lambda key: "pace:other",
+        "I6",
+    ),
+    "a replacement does not wait": (
+        "replacements",
+        "sqlqueue._lifecycle.unique_jobs._jobs_to_wait_for",
+        lambda *arguments: (),
+        "U1 .* starts",
+    ),
+    "a cancelled job holds up nobody": ("replacements", f"{WAITING}.replacements.current_holds", lambda *arguments: set(), "U1 .* runs"),
+    "a deleted replacement frees the key": ("replacements", "sqlqueue._lifecycle.transition.return_keys", nothing, "U1 .* starts"),
+    "a second replacement forgets the first job": ("replacements", "sqlqueue._driver.insert.OldJob.replaces", (), "U1 .* starts"),
+    "an ending wakes no replacement": ("replacements", "sqlqueue._unique.freeing.FreedKeys.replaced", frozenset(), LATE),
+}
+GATE_FAULTS = ("waiters ignore priorities", "a replacement does not wait")
+
+
+@pytest.mark.slow
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("fault", [pytest.param(name, marks=() if name in GATE_FAULTS else pytest.mark.nightly) for name in FAULTS])
+def test_the_checks_notice_faults_in_permits_and_replacements(simulate, monkeypatch, fault):
+    scenario, target, replacement, complaint = FAULTS[fault]
+    monkeypatch.setattr(target, replacement)
+    with pytest.raises(AssertionError, match=f"^{complaint}"):  # noqa: PT012
+        for seed in islice(seeds_of(scenario), SEEDS_FOR_A_FAULT):
+            simulate(seed, PermitWorld)
