@@ -50,12 +50,12 @@ def await_parking(engine: sa.Engine, queue: Queue, backlog: int) -> None:
             time.sleep(0.05)
 
 
-def measure(found: Medians, title: str, url: str, backlog: int) -> None:
+def measure(found: Medians, title: str, url: str, backlog: int, delay: float) -> None:
     starts = FORK.Array("d", backlog, lock=False)
     engine = sa.create_engine(url, poolclass=sa.NullPool)
     queue, call = application(url, starts)
     queue.metadata.create_all(engine)
-    with closing(CountingProxy(url)) as proxy:
+    with closing(CountingProxy(url, delay)) as proxy:
         workers = [FORK.Process(target=lambda: Worker(application(proxy.url, starts)[0]).run()) for _ in range(WORKERS)]
         try:
             for worker in workers:
@@ -92,6 +92,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.rates", description=__doc__)
     parser.add_argument("--databases", default="postgresql,mariadb,mysql", help="default: %(default)s")
     parser.add_argument("--backlogs", default="1000,100000", help="default: %(default)s")
+    parser.add_argument("--delay", type=float, default=0, help="milliseconds that the proxy adds to each round trip")
     asked = parse_arguments(parser)
     with closing(BenchServers(os.environ)) as servers, medians("rates", asked) as found:
         for name in asked.databases.split(",") * asked.rounds:
@@ -99,7 +100,7 @@ def main() -> None:
             for backlog in map(int, asked.backlogs.split(",")):
                 database = server.create_database()
                 try:
-                    measure(found, found.uses(server), database.url, backlog)
+                    measure(found, found.uses(server), database.url, backlog, asked.delay / 1000)
                 finally:
                     server.drop_database(database)
 
