@@ -90,7 +90,7 @@ def measure(found: Medians, title: str, url: str, backlog: int, delay: float) ->
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.rates", description=__doc__)
-    parser.add_argument("--databases", default="postgresql,mariadb,mysql", help="default: %(default)s")
+    parser.add_argument("--databases", default="postgresql", help="also mariadb and mysql (default: %(default)s)")
     parser.add_argument("--backlogs", default="1000,100000", help="default: %(default)s")
     parser.add_argument("--delay", type=float, default=0, help="milliseconds that the proxy adds to each round trip")
     asked = parse_arguments(parser)

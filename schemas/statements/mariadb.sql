@@ -17,7 +17,23 @@ COMMIT;
 
 -- Unique push: the key is free ----------------------------------------------------------------------------------------
 
-INSERT INTO sqlqueue_keys (`key`) VALUES (:key);
+INSERT INTO sqlqueue_keys (`key`)
+VALUES (
+    IF(
+        CONCAT_WS(
+            '',
+            GET_LOCK(
+                CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, DATABASE()), :in_table, :entering), 224)),
+                LEAST(:max_wait, @@innodb_lock_wait_timeout)
+            )
+        ) = '',
+        :entering, :entering
+    )
+);
+
+SELECT RELEASE_LOCK(
+    CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, DATABASE()), :in_table, :leaving), 224))
+);
 
 INSERT INTO sqlqueue_jobs (
     queue, name, payload, priority, ordered_by, attempts, max_attempts, unique_key, due_at, deadline, headers,
@@ -37,7 +53,7 @@ COMMIT;
 
 -- Unique push: the key is taken ---------------------------------------------------------------------------------------
 
-INSERT INTO sqlqueue_keys (`key`) VALUES (:key);
+-- as in «Unique push»: INSERT INTO sqlqueue_keys (`key`) VALUES (IF(CONCAT_WS('', GET_LOCK(CONCAT('sqlqueue', ...
 
 SELECT sqlqueue_keys.job_id, sqlqueue_keys.owner,
     sqlqueue_keys.expires_at IS NOT NULL AND sqlqueue_keys.expires_at > UTC_TIMESTAMP(6) AS kept
@@ -56,6 +72,8 @@ FROM sqlqueue_keys
 WHERE sqlqueue_keys.`key` = :taken
 ORDER BY sqlqueue_keys.job_id DESC
 LIMIT :param_1;
+
+-- as in «Unique push»: SELECT RELEASE_LOCK(CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, ...
 
 COMMIT;
 

@@ -89,8 +89,10 @@ class JobSource:
         Claim in one transaction. Returns None if nothing is due.
         """
         own_rates = self._pacer.for_claim
+        began = None
         if own_rates:
             self._pacer.for_claim = set()
+            began = self._clock()
         if (plan := self._finder.plan(request, must_search=bool(own_rates))) is None:
             return None
         claims: list[Claim] = []  # the transaction may be repeated
@@ -117,7 +119,7 @@ class JobSource:
             if claim.screening.removed:
                 claim.screening.report(self._listeners)
             if woken is not None:
-                self._repairs.note_woken(woken)
+                self._repairs.note_woken(woken, began)
             self._repairs.follow_up(work)
         except BaseException:
             self._writer.note_lost(claim.admitted.deliveries)

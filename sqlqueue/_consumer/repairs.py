@@ -73,7 +73,8 @@ class Repairs:
         """
         Wake the next waiters of the throttles whose alarms have rung. Returns whether there were any.
         """
-        return self.note_woken(self._locked.write(lambda connection: self._round(connection, keys).flush()))
+        began = self._pacer.clock()
+        return self.note_woken(self._locked.write(lambda connection: self._round(connection, keys).flush()), began)
 
     def ring_in_claim(self, connection: sa.Connection, keys: Collection[str], room: int) -> Flushed:
         """
@@ -83,12 +84,15 @@ class Repairs:
         self._finder.note_unparked(flushed.unparked)
         return flushed
 
-    def note_woken(self, flushed: Flushed) -> bool:
+    def note_woken(self, flushed: Flushed, began: float | None = None) -> bool:
         """
         Learn from a committed transaction. Returns whether it has woken jobs.
+
+        Args:
+            began: when it began, if it was the round of an alarm.
         """
         if flushed.alarms or flushed.ended_alarms:
-            self._pacer.update(flushed.alarms, flushed.ended_alarms)
+            self._pacer.update(flushed.alarms, flushed.ended_alarms, began=began)
         if flushed.unparked:
             self._finder.note_unparked(flushed.unparked)
             self._finder.invalidate()

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from .._jobs.registry import Registry
 from .._jobs.throttles import Throttle
-from .pacing import PATIENCE, LastRound
+from .pacing import PATIENCE, LastRound, Timing
 from .permits import AHEAD_OF_WAITERS
 from .precedence import QueueOrder, TurnsSoFar
 
@@ -31,7 +31,7 @@ MAX_MET = 1000
 class Alarm(NamedTuple):
     throttle: Throttle
     delay: float
-    """Seconds from when it is set until it rings."""
+    """Seconds from the start of the transaction that has set it until it rings."""
     woken: int | None
     """The last job that was woken. If the tables name another, some other worker has taken over."""
     last: LastRound = LastRound()
@@ -65,6 +65,7 @@ class Pacer:
         self.registry = registry
         self.clock = clock
         self.viewpoint: Viewpoint | None = None
+        self.timing = Timing()
         self.next_at = math.inf
         """When to call `ring`."""
         self.for_claim: set[str] = set()
@@ -106,14 +107,19 @@ class Pacer:
             self.next_at = self._times[0][0] if self._times else math.inf
         return keys
 
-    def update(self, alarms: Iterable[Alarm], ended: Iterable[Alarm]) -> None:
+    def update(self, alarms: Iterable[Alarm], ended: Iterable[Alarm], *, began: float | None = None) -> None:
         """
         Apply what a committed transaction has decided.
+
+        Args:
+            began: when it began, if it was the round of an alarm.
         """
         if self.viewpoint is None:
             return
         now = self.clock()
         with self._lock:
+            if began is not None:
+                self.timing = self.timing.after(now - began)
             before = self.next_at
             for alarm in ended:
                 if self.alarm_of(alarm.throttle.key) is alarm:  # another thread may have begun a new list
@@ -124,7 +130,7 @@ class Pacer:
                 # A round in another thread may have committed after the transaction of this backup.
                 is_current |= known is not None and now - known.last.at < PATIENCE
                 if not (alarm.is_backup and is_current):
-                    self._schedule(alarm, now + alarm.delay)
+                    self._schedule(alarm, (now if began is None else began) + alarm.delay)
             self.next_at = self._times[0][0] if self._times else math.inf
         if self.next_at < before:
             self.viewpoint.wake()

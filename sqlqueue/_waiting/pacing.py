@@ -23,6 +23,7 @@ __all__ = [
     "PATIENCE",
     "LastRound",
     "Step",
+    "Timing",
     "Woken",
     "is_near",
     "next_step",
@@ -30,9 +31,9 @@ __all__ = [
 ]
 
 # In seconds.
-HORIZON = 0.1  # jobs are woken for the permits within this time
-LEAD = 0.05  # that is done so long before the first of these permits
+LEAD = 0.05  # jobs are woken at least so long before their first permit
 MIN_PAUSE = 0.05  # between two rounds
+MAX_ROUND = 0.1  # for a slower round jobs would be woken too early to reserve their permits
 PATIENCE = 0.5  # a woken job has so long to take its permit
 BACKUP_DELAY = 0.25  # after which a worker that has parked a job makes sure that another one wakes the waiters
 
@@ -61,12 +62,52 @@ class LastRound(NamedTuple):
     permits: int = 0
     planned: datetime | None = None
     """The throttle's state at that time. It changes with each permit."""
+    covered: datetime | None = None
+    """Its state once those jobs have taken their permits."""
+
+
+class Timing(NamedTuple):
+    """
+    How far ahead a worker has to act. On a slow network a job takes longer to be woken, claimed and permitted.
+    """
+
+    round: float = 0.0
+    """The seconds that its rounds take."""
+
+    @property
+    def lead(self) -> float:
+        """
+        A round begins so long before the first of its permits.
+        """
+        return max(LEAD, 2 * min(self.round, MAX_ROUND))
+
+    @property
+    def pause(self) -> float:
+        """
+        The least time from one round to the next, which includes a claim.
+        """
+        return max(MIN_PAUSE, 1.5 * min(self.round, MAX_ROUND))
+
+    @property
+    def horizon(self) -> float:
+        """
+        A round wakes jobs for the permits within this time.
+        """
+        return self.lead + self.pause
+
+    def after(self, seconds: float) -> Timing:
+        """
+        Learn from a round that has taken so long.
+        """
+        return Timing(self.round + (min(seconds, 2 * MAX_ROUND) - self.round) / 4)
 
 
 class Step(NamedTuple):
     permits: int
     """For how many permits to wake jobs now."""
     again_in: float
+    """Seconds from the start of this round."""
+    covered: datetime | None = None
 
 
 def seconds_to_wait(throttle: Throttle, planned: datetime, moment: datetime) -> float:
@@ -76,14 +117,16 @@ def seconds_to_wait(throttle: Throttle, planned: datetime, moment: datetime) -> 
     return (first_permit(throttle, planned, moment) - moment).total_seconds()
 
 
-def is_near(throttle: Throttle, wait: float) -> bool:
+def is_near(throttle: Throttle, wait: float, timing: Timing) -> bool:
     """
     Whether it is time to wake jobs. A job cannot reserve the end of a breaker's pause.
     """
-    return wait <= (0 if throttle.kind == BREAKER else HORIZON)
+    return wait <= (0 if throttle.kind == BREAKER else timing.horizon)
 
 
-def next_step(pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, last: LastRound, now: float) -> Step:
+def next_step(
+    pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, last: LastRound, now: float, timing: Timing
+) -> Step:
     """
     Decide a round.
 
@@ -95,24 +138,33 @@ def next_step(pace: Pace, planned: datetime, moment: datetime, woken: Woken, *, 
     throttle = pace.throttle
     wait = seconds_to_wait(throttle, planned, moment)
     is_breaker = throttle.kind == BREAKER
-    if not is_near(throttle, wait) and not pace.is_doubted:
-        return Step(0, wait if is_breaker else wait - LEAD)
+    is_due = is_near(throttle, wait, timing)
+    if not is_due and not pace.is_doubted:
+        return Step(0, wait if is_breaker else wait - timing.lead)
     since = now - last.at
     if woken is Woken.UNCLAIMED and not pace.has_several_queues:  # no slot is free, for any of the waiters
         return Step(0, min(max(since / GROWTH, MIN_PAUSE), PATIENCE))
-    if is_breaker and not wait:
+    if is_breaker and is_due:
         return Step(MAX_WOKEN, MIN_PAUSE)
 
-    permits = 1
-    again_in = PATIENCE
-    if is_near(throttle, wait):
-        permits = (moment + timedelta(seconds=HORIZON) - max(planned, moment)) // throttle.interval + throttle.burst
-        following = seconds_to_wait(throttle, max(planned, moment) + permits * throttle.interval, moment)
-        # At a slow rate, look whether the permit has been taken. The next one would be too late for that.
-        again_in = max(following - LEAD, MIN_PAUSE) if throttle.interval.total_seconds() <= HORIZON else MIN_PAUSE
+    step = Step(1, PATIENCE)
+    if is_due:
+        are_on_their_way = woken is not Woken.ENDED and since < timing.horizon
+        start = max(planned, last.covered) if are_on_their_way and last.covered else planned
+        step = _for_next_permits(throttle, max(start, moment), moment, timing)
     if planned != last.planned:
-        return Step(min(permits, MAX_WOKEN), again_in)
+        return step
     # No permit has been taken since the last round.
     if woken is not Woken.ENDED and since < PATIENCE:
         return Step(0, MIN_PAUSE)
-    return Step(min(max(permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
+    return Step(min(max(step.permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
+
+
+def _for_next_permits(throttle: Throttle, planned: datetime, moment: datetime, timing: Timing) -> Step:
+    within_horizon = (moment + timedelta(seconds=timing.horizon) - planned) // throttle.interval + throttle.burst
+    permits = min(max(within_horizon, 0), MAX_WOKEN)
+    covered = planned + permits * throttle.interval
+    # At a slow rate, look soon whether the permit has been taken. The next one would be too late for that.
+    is_slow = throttle.interval.total_seconds() > timing.horizon
+    following = 0.0 if is_slow else seconds_to_wait(throttle, covered, moment)
+    return Step(permits, max(following - timing.lead, MIN_PAUSE), covered)

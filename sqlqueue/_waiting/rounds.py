@@ -100,15 +100,19 @@ class Round:
             return Decision(pace, later)
 
         now = self._pacer.clock()
-        step = next_step(pace, planned, self._moment, _state_of(last, head), last=alarm.last, now=now)
+        step = next_step(
+            pace, planned, self._moment, _state_of(last, head), last=alarm.last, now=now, timing=self._pacer.timing
+        )
         permits = step.permits
+        covered = step.covered
         own = own._replace(delay=step.again_in)
         if not permits:
             return Decision(pace, own)
         if throttle.is_per_worker and self._room is not None and permits > self._room:
             permits = self._room
+            covered = None
             own = own._replace(delay=0.0)
-        return self._wake(pace, own, head, LastRound(now, permits, planned))
+        return self._wake(pace, own, head, LastRound(now, permits, planned, covered))
 
     def _wake(self, pace: Pace, alarm: Alarm, head: sa.Row[Any], this_round: LastRound) -> Decision:
         """

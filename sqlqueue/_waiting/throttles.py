@@ -182,7 +182,7 @@ class Throttles(Gate):
             throttle = pace.throttle
             if throttle.is_per_worker and (pacer.viewpoint is None or (pacer.worker and pacer.alarm_of(key))):
                 continue
-            if throttle in doubted or is_near(throttle, seconds_to_wait(throttle, planned[key], moment)):
+            if throttle in doubted or is_near(throttle, seconds_to_wait(throttle, planned[key], moment), pacer.timing):
                 found[key] = pace.woken or 0
             if len(found) == MAX_IDS_PER_STATEMENT:
                 break

@@ -32,6 +32,7 @@ __all__ = [
 ]
 
 
+RANKS_PER_PRIORITY = 10**17
 WAITING = "wait"
 KEYLESS = "none"
 """The part of a list with a second row for waiters without a fair key. No index of the jobs table finds those."""
@@ -41,19 +42,16 @@ def waiter_prefix(limit: str, part: str = WAITING) -> str:
     return f"{limit}/{part}/"
 
 
-def waiter_rank(priority: object, id: int) -> int:
-    """
-    Ranks sort by priority, then by id.
-    """
-    level = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
-    return level * 10**17 + id
-
-
 def waiter_key(limit: str, priority: object, id: int, part: str = WAITING) -> str:
     """
-    The key of a waiter's row.
+    The key of a waiter's row. It ends with the rank, which sorts by priority, then by id.
     """
-    return f"{limit}/{part}/{waiter_rank(priority, id):020d}"
+    level = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
+    return f"{limit}/{part}/{level * RANKS_PER_PRIORITY + id:020d}"
+
+
+def waiter_rank(priority: object, id: int) -> int:
+    return rank_of(waiter_key("", priority, id))
 
 
 def rank_of(waiter: str) -> int:

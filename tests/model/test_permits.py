@@ -87,10 +87,6 @@ def nothing(*arguments, **options):
     return None
 
 
-def rank_by_id(priority, id):
-    return id
-
-
 def oldest_first(connection, tables, name, oldest, **options):
     return list(oldest), ""
 
@@ -101,7 +97,7 @@ def one_more_permit(throttle, planned, moment):
 
 WAITING, UNUSED, OVERTAKEN, LATE = "sqlqueue._waiting", "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
 FAULTS = {
-    "waiters ignore priorities": ("one_rate", f"{WAITING}.waiters.waiter_rank", rank_by_id, OVERTAKEN),
+    "waiters ignore priorities": ("one_rate", f"{WAITING}.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
     "fair keys take no turns": ("one_rate", f"{WAITING}.precedence.waiters_in_turn", oldest_first, "R1 .* has had the turn"),
     "any job reserves a permit": ("key_function", f"{WAITING}.permits._Bucket._is_first", lambda *arguments: True, OVERTAKEN),
     "a burst is too large": ("one_rate", f"{WAITING}.permits.first_permit", one_more_permit, "R1 .* is exceeded"),

@@ -110,11 +110,12 @@ from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
-from sqlqueue._waiting import journal, snapshots
+from sqlqueue._waiting import journal, pacing, snapshots
 from sqlqueue._waiting.breakers import note_exception, read_pause
 from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
 from sqlqueue._waiting.permits import Permit, take_permits
+from sqlqueue._waiting.throttle_rows import Pace
 from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.async_jobs import AsyncJobs
@@ -200,6 +201,7 @@ __all__ = [
     "Listeners",
     "Outcome",
     "OutcomeWriter",
+    "Pace",
     "Periodic",
     "Permit",
     "PushOptions",
@@ -296,6 +298,7 @@ __all__ = [
     "outages",
     "outcome_writer",
     "own_database",
+    "pacing",
     "parsing",
     "parts_of",
     "pools",
