@@ -18,6 +18,7 @@ CONTESTANTS = "sqlqueue async 'driver, groups' 'Core, groups of 100' 'pgqueuer, 
 COMMANDS = {
     "figures": f"benchmarks --wakes 100 --mixed 600 --writing 2000 --silence 20 --contestant {CONTESTANTS}",
     "waiting": "benchmarks.waiting plain limit1-long limit10 tenant retry --cap 10",
+    "rates": "benchmarks.rates",
     "steps": "benchmarks.steps",
     "finished": "benchmarks.finished",
     "relay": "benchmarks.relay --messages 10000 --memory",
