@@ -748,7 +748,7 @@ def test_a_checkout_does_not_swallow_it(queue: Queue, engine: Engine, where: str
 
     if where == "mark":
         mark_session = watching.mark_session
-        monkeypatch.setattr(watching, "mark_session", lambda *arguments: linger() or mark_session(*arguments))
+        monkeypatch.setattr(watching, "mark_session", lambda *arguments, **options: linger() or mark_session(*arguments, **options))
     else:
         sa.event.listen(engine.pool, "checkout", ping)
 

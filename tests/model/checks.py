@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from sqlqueue import Key
-from tests.model.claims import is_due
+from tests.model.claims import is_due, may_be_parked
 from tests.model.plans import UNIQUE_KEYS, JobPlan, labels_in
 from tests.model.state import Batch, Job, Model, around
 from tests.model.system import FOLLOW_UPS, HOUR, Handler, Snapshot, System
@@ -62,7 +62,7 @@ def check_jobs(model: Model, seen: Snapshot) -> None:
         if job.member is None or not job.member.batch.forgotten:
             compare("I5 a job", job.plan.label, info, batch=job.member and job.member.batch.id)
         job.parked = info.available_at is None
-        assert not job.parked or job.plan.limits or job.plan.ordered_by, f"I4 a plain job is parked: {job}"
+        assert not job.parked or may_be_parked(job), f"I4 a plain job is parked: {job}"
 
 
 def check_delivery(handler: Handler, plan: JobPlan, *, timeout: int | None) -> None:

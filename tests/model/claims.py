@@ -29,6 +29,15 @@ def is_key_busy(job: Job, runs: Sequence[Run]) -> bool:
     return job.plan.ordered_by is not None and any(run.plan.ordered_by == job.plan.ordered_by for run in runs)
 
 
+def may_wait_for_old_job(model: Model, job: Job) -> bool:
+    return any(old in model.jobs or any(run.job is old for run in leased(model)) for old in job.replaces)
+
+
+def must_wait_for_old_job(model: Model, job: Job, runs: Sequence[Run]) -> bool:
+    """An old job that waits for its turn holds up no other."""
+    return any(any(run.job is old for run in runs) or (old in model.jobs and old.plan.ordered_by is None) for old in job.replaces)
+
+
 def offer_turns(model: Model) -> None:
     """Mark the jobs that may have a turn: the one that has run, or else each one that has been the lowest due id while the key was free."""
     alive = [run for run in leased(model) if not run.dead]
@@ -43,7 +52,7 @@ def offer_turns(model: Model) -> None:
 
 
 def unblocked(model: Model) -> list[list[Job]]:
-    """Groups of due jobs. One job of each group waits for nothing: it has its turn, and its slots are free."""
+    """Groups of due jobs. One job of each group waits for nothing: it has its turn and free slots, and the jobs that it replaces have ended."""
     runs = leased(model)
     # A job that was cancelled, retried and then replaced with another key may still wait for its own first handler.
     runs += [replace(run, plan=JobPlan("", ordered_by=run.job.plan.ordered_by)) for run in runs if run.plan is not run.job.plan]
@@ -51,7 +60,7 @@ def unblocked(model: Model) -> list[list[Job]]:
     for job in model.jobs:
         if is_due(model, job) and (job.plan.ordered_by is None or (job.may_have_turn and not is_key_busy(job, runs))):
             groups.setdefault(job.plan.ordered_by or job, []).append(job)
-    return [group for group in groups.values() if all(has_slots(job, runs) for job in group)]
+    return [group for group in groups.values() if all(has_slots(job, runs) and not may_wait_for_old_job(model, job) for job in group)]
 
 
 def reasons_to_fail(model: Model, job: Job) -> set[str]:
@@ -79,7 +88,7 @@ def accept_parking(model: Model, seen: Snapshot) -> None:
     """An abandoned job may have lost its slot to another one, and then waits like any other."""
     for job in model.jobs:
         info = seen.jobs[job.plan.label]
-        if job.run and job.plan.limits and is_due(model, job) and info.state == "waiting":
+        if job.run and (job.plan.limits or job.replaces) and is_due(model, job) and info.state == "waiting":
             job.run.displaced, job.run = True, None
 
 
@@ -95,9 +104,10 @@ def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *
     )
     assert has_slots(job, alive), f"I3 a limit was exceeded: {job}"
     assert not is_key_busy(job, alive), f"I3 two jobs of an order key run at once: {job}"
+    assert not must_wait_for_old_job(model, job, alive), f"P3 a job started before the one that it replaces had ended: {job}"
     assert job.plan.ordered_by is None or job.may_have_turn, f"O1 a job started out of turn: {job}"
     # A job that was parked between two attempts may come back with either of its due times.
-    rank = queues.index(job.plan.queue), -job.plan.priority, job.first_due if job.plan.limits or job.plan.ordered_by else job.due
+    rank = queues.index(job.plan.queue), -job.plan.priority, job.first_due if may_be_parked(job) else job.due
     handed_on = {one.plan.ordered_by for one in removed} - {None}  # their jobs may have been blocked when this claim passed them
     for other in model.jobs:
         was_ready = is_due(model, other) and other.due.step < model.step and not other.parked and other.plan.ordered_by not in handed_on
@@ -122,7 +132,7 @@ def check_waiters_are_woken(model: Model) -> None:
 
 def check_waking_order(model: Model, seen: Snapshot) -> None:
     """After a settlement: the waiters of a limit come back by priority, then id."""
-    waiters = [job for job in model.jobs if job.parked and job.plan.ordered_by is None and len(job.plan.limits) == 1]
+    waiters = [job for job in model.jobs if job.parked and job.plan.ordered_by is None and len(job.plan.limits) == 1 and not job.replaces]
     passed_over: dict[str, Job] = {}
     for job in sorted(waiters, key=lambda job: (-job.plan.priority, job.id)):
         (name,) = job.plan.limits
@@ -132,5 +142,9 @@ def check_waking_order(model: Model, seen: Snapshot) -> None:
             passed_over[name] = job
 
 
+def may_be_parked(job: Job) -> bool:
+    return bool(job.plan.limits or job.plan.ordered_by or job.replaces)
+
+
 def kind_of(job: Job) -> str:
-    return "a limited" if job.plan.limits else "an ordered" if job.plan.ordered_by else "a plain"
+    return "a limited" if job.plan.limits else "an ordered" if job.plan.ordered_by else "a replacing" if job.replaces else "a plain"

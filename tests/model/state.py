@@ -14,6 +14,7 @@ LEASE, BACKOFF = 1.25, 1
 """Hours. A lease ends during its second hour, also with the grace period that SQLite adds."""
 ERRORS = {"error": BACKOFF, "other error": BACKOFF, "retry": BACKOFF, "retry now": 0, "retry later": 2}
 """The outcomes that use an attempt, with the hours until the next one. `retry_on` names the first, and not the second."""
+MAX_REPLACED = 5
 
 
 class Time(NamedTuple):
@@ -74,6 +75,8 @@ class Job:
     attempts: int = 0
     key: str | None = None
     until_started: bool = False
+    replaces: tuple[Job, ...] = ()
+    """The jobs whose key it took after they had started. It waits until they have ended."""
     run: Run | None = None
     """The delivery that has it, also after its lease has ended."""
     retried: bool = False
@@ -112,6 +115,8 @@ class Model:
         self.batches: list[Batch] = []
         self.runs: list[Run] = []
         self.keys: dict[str, Job] = {}
+        self.stale_keys: set[str] = set()
+        """The keys that are free, but whose rows a DELETE by SQL has left."""
         self.paused: set[str] = set()
         self.pushes: list[list[Job]] = []
         """The jobs of each push, link and callback of this step, in order."""
@@ -160,10 +165,13 @@ class Model:
         else:
             self.jobs.append(job)
             pushed.append(job)
+            if holder is not None and not holder.until_started:
+                job.replaces = (holder, *holder.replaces)[:MAX_REPLACED]
         self._reset(job, plan.delay)
         job.key, job.until_started = plan.unique, plan.until_started
         if job.key:
             self.keys[job.key] = job
+            self.stale_keys.discard(job.key)
         return job is not holder
 
     def _reset(self, job: Job, delay: int) -> None:
@@ -178,6 +186,7 @@ class Model:
         job.retried = True
         if job.key and self.keys.setdefault(job.key, job) is not job:
             job.key = None
+        self.stale_keys -= self.keys.keys()
         batches = around(job.member)
         if not batches or any(batch.cancelled for batch in batches):
             job.member = None
@@ -205,16 +214,16 @@ class Model:
         if job.run is not run:
             return "lost"
         if outcome in ("done", "discarded"):
-            self.leave(job, outcome)
+            self.leave(job, outcome, is_settled=True)
             return outcome
         delay = (ERRORS | {"postpone": 1}).get(outcome, 0)
         is_final = job.attempts >= job.plan.max_attempts or (outcome == "other error" and job.plan.handler in WITH_RETRY_ON)
         if outcome == "fail":
-            self.fail(job, "failed_by_job")
+            self.fail(job, "failed_by_job", is_settled=True)
         elif outcome in ERRORS and is_final:
-            self.fail(job, "exception")
+            self.fail(job, "exception", is_settled=True)
         elif job.deadline is not None and run.began + delay > job.deadline:  # a running handler does not see the Clock move
-            self.fail(job, "deadline_exceeded")
+            self.fail(job, "deadline_exceeded", is_settled=True)
         else:
             job.run, job.due = None, self.after(delay)
             job.attempts -= outcome not in ERRORS
@@ -223,20 +232,33 @@ class Model:
 
     # --- leaving
 
-    def fail(self, job: Job, reason: str) -> None:
+    def fail(self, job: Job, reason: str, *, is_settled: bool = False) -> None:
         job.reason = reason
         self.failed.append(job)
         if job.plan.handler in WITH_ON_FAILURE and reason != "cancelled":
             self.follow_ups.append((job.id, job.plan))
-        self.leave(job, "failed")
+        self.leave(job, "failed", is_settled=is_settled)
 
-    def leave(self, job: Job, state: str) -> None:
+    def leave(self, job: Job, state: str, *, is_settled: bool = False) -> None:
         self.jobs.remove(job)
-        job.until_started &= self._free_key(job)
+        # Only a job that has lost its key to another one knows that it has to wake that.
+        is_replaced = job.key is not None and self.keys.get(job.key, job) is not job
+        self.needs_repair |= not is_replaced and any(job in other.replaces for other in self.jobs)
+        had_key = self._free_key(job)
+        job.until_started &= had_key
+        if had_key and state == "deleted":
+            self.stale_keys.add(str(job.key))
         job.run, job.may_have_turn = None, False
         if state not in ("failed", "deleted"):
             self.finished.append((job, state, self.hour))
         self._end_link(job, "done" if state == "discarded" else state)
+        if not is_settled and state != "deleted":
+            self._return_key(job)
+
+    def _return_key(self, job: Job) -> None:
+        for old in job.replaces:
+            if old in self.jobs and old.key is not None and old.key not in (*self.keys, *self.stale_keys):
+                self.keys[old.key], old.until_started = old, False
 
     def _free_key(self, job: Job) -> bool:
         if job.key is None or self.keys.get(job.key) is not job:

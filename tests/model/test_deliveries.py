@@ -19,6 +19,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Pushed, Queue, Release, StaleDelivery
+from tests.model.state import MAX_REPLACED
 from tests.support.internals import after, consumer_of, now, tables_of
 
 HOUR = 3600
@@ -59,10 +60,13 @@ class Job:
     held: bool = False
     ended: bool = False
     """The lease is over."""
+    replaces: tuple[int, ...] = ()
+    """The jobs that had started when it took their key. It waits until they have ended."""
+    parked: bool = False
 
     @property
     def claimable(self) -> bool:
-        return self.ended if self.held else self.due
+        return not self.parked and (self.ended if self.held else self.due)
 
     @property
     def exhausted(self) -> bool:
@@ -90,6 +94,11 @@ class Model:
     keys: dict[str, int] = field(default_factory=dict)
     until_started: set[str] = field(default_factory=set)
     """Keys that are free when their jobs start."""
+    needs_repair: bool = False
+    """A job has left without knowing that another one may wait for it."""
+
+    def is_held_up(self, job: Job) -> bool:
+        return any(id in self.jobs for id in job.replaces)
 
     def holder(self, key: str | None) -> Job | None:
         return self.jobs[self.keys[key]] if key is not None and key in self.keys else None
@@ -100,11 +109,20 @@ class Model:
             self.keys[job.key] = job.id
             (self.until_started.add if until_started else self.until_started.discard)(job.key)
 
-    def leave(self, id: int) -> Job:
+    def leave(self, id: int, *, is_settled: bool) -> Job:
         job = self.jobs.pop(id)
+        is_replaced = job.key is not None and self.keys.get(job.key, id) != id
+        self.needs_repair |= not is_replaced and any(id in other.replaces for other in self.jobs.values())
         if job.key is not None and self.keys.get(job.key) == id:
             del self.keys[job.key]
+        if not is_settled:
+            self._return_key(job)
         return job
+
+    def _return_key(self, job: Job) -> None:
+        for old in [self.jobs[id] for id in job.replaces if id in self.jobs]:
+            if old.key not in self.keys:
+                self.hold(old)
 
     def start(self, job: Job, token: str) -> None:
         job.attempts, job.token, job.held, job.ended = job.attempts + 1, token, True, False
@@ -116,13 +134,13 @@ class Model:
         job = self.jobs.get(delivery.id)
         return job if job is not None and job.held and job.token == delivery.token else None
 
-    def fail(self, id: int, reason: str) -> None:
-        self.failed[id] = FailedJob(self.leave(id), reason)
+    def fail(self, id: int, reason: str, *, is_settled: bool = True) -> None:
+        self.failed[id] = FailedJob(self.leave(id, is_settled=is_settled), reason)
 
     def retry(self, id: int) -> None:
         old = self.failed.pop(id).job
         key = old.key if self.holder(old.key) is None else None
-        self.hold(Job(id, old.queue, old.priority, old.max_attempts, key, due=True))
+        self.hold(Job(id, old.queue, old.priority, old.max_attempts, key, due=True, replaces=old.replaces))
 
 
 class Handlers:
@@ -192,6 +210,10 @@ class QueueMachine(RuleBasedStateMachine):
             assert pushed.id == holder.id
         if commit and (pushed.created or replaces):
             new = Job(pushed.id, queue, priority, max_attempts, key, due=not delay, token=None if pushed.created else holder.token)  # type: ignore[union-attr]
+            if holder is not None and not pushed.created:
+                new.replaces = holder.replaces
+            elif holder is not None and key not in self.model.until_started:
+                new.replaces = (holder.id, *holder.replaces)[:MAX_REPLACED]
             self.model.hold(new, hold.get("unique_until") == "started")
 
     def _push(self, push: Callable[..., Pushed], commit: bool) -> Pushed:
@@ -207,16 +229,23 @@ class QueueMachine(RuleBasedStateMachine):
     def claim(self, queues: list[str], limit: int) -> None:
         consumer_of(self.queue).finder.invalidate()  # lanes may be remembered for a second, in which a new one is not seen
         order = self._order(queues)
+        held_up = self._held_up()
         claimed = self.queue.claim(queues, limit=limit, lease=HOUR)
-        self._check_claim(claimed, order, limit)
+        others = [delivery for delivery in claimed if delivery.id not in held_up]
+        self._check_claim(others, [job for job in order if job.id not in held_up], limit - len(claimed) + len(others))
         self._expect_exhausted_to_fail(order, everything=len(claimed) < limit)
         for delivery in claimed:
             job = self.model.jobs[delivery.id]
             assert (delivery.attempt, delivery.max_attempts, delivery.queue) == (job.attempts + 1, job.max_attempts, job.queue)
             assert (delivery.reclaimed_from is not None) == job.held
+            assert not self.model.is_held_up(job), "it started before the job that it replaces had ended"
             self.model.start(job, delivery.token)
             assert delivery.unique == (job.key is not None)
         self.deliveries += claimed
+
+    def _held_up(self) -> set[int]:
+        """The jobs that wait for those that they replace. A claim that fails the old job may start the new one or not."""
+        return {job.id for job in self._jobs() if self.model.is_held_up(job)}
 
     def _order(self, queues: list[str]) -> list[Job]:
         """What may be claimed, in the order of precedence."""
@@ -247,7 +276,7 @@ class QueueMachine(RuleBasedStateMachine):
         moved = set(self.connection.execute(sa.select(tables_of(self.queue).failed.c.id)).scalars())
         for job in exhausted:
             if (everything and not (quarantine and job.held)) or job.id in moved:
-                self.model.fail(job.id, "worker_lost" if job.held else "max_attempts_exceeded")
+                self.model.fail(job.id, "worker_lost" if job.held else "max_attempts_exceeded", is_settled=False)
 
     # --- transactional handlers
 
@@ -255,13 +284,16 @@ class QueueMachine(RuleBasedStateMachine):
     def run_handler(self, kind: str, ending: str) -> None:
         """What the handler writes, a push, exists exactly if its job is completed."""
         order = self._order(list(QUEUES))
-        job = next((job for job in order if not job.exhausted), None)
+        held_up = self._held_up()
+        job = next((job for job in order if not job.exhausted and job.id not in held_up), None)
         self.handlers.ending, self.handlers.ran = ending, []
         self.handlers.queues[kind].drain(queues=QUEUES, limit=1)
+        job = next((self.model.jobs[id] for id, _, _ in self.handlers.ran if id in held_up), job)
         self._expect_exhausted_to_fail(order, everything=job is None)
         if job is None:
             assert self.handlers.ran == []
             return
+        assert not self.model.is_held_up(job), "it started before the job that it replaces had ended"
         self.model.start(job, "of the handler")
         ((id, attempt, pushed),) = self.handlers.ran
         assert (id, attempt) == (job.id, job.attempts)
@@ -312,7 +344,7 @@ class QueueMachine(RuleBasedStateMachine):
     def _expect_settled(self, operation: str, job: Job, delay: int) -> None:
         match operation:
             case "complete" | "discard":
-                self.model.leave(job.id)
+                self.model.leave(job.id, is_settled=True)
             case "release" | "hand back":
                 job.held, job.ended, job.due = False, False, not delay
                 job.attempts -= operation == "hand back"
@@ -378,12 +410,13 @@ class QueueMachine(RuleBasedStateMachine):
         waiting = [job.id for job in self.model.jobs.values() if job.queue == queue and not job.held]
         assert self.queue.clear(queue) == len(waiting)
         for id in waiting:
-            self.model.leave(id)
+            self.model.leave(id, is_settled=False)
 
     # --- what there is to see
 
     @invariant()
     def the_tables_are_as_the_model_says(self) -> None:
+        self._learn_what_is_parked()
         tables = tables_of(self.queue)
         jobs, failed, keys = tables.jobs.c, tables.failed.c, tables.keys.c
         seen = self._rows(
@@ -392,10 +425,23 @@ class QueueMachine(RuleBasedStateMachine):
         assert seen == {(j.id, j.queue, j.priority, j.attempts, j.max_attempts, _stored(j.key), j.held) for j in self._jobs()}
         seen = self._rows(failed.id, failed.attempts, failed.unique_key, failed.reason)
         assert seen == {(id, f.job.attempts, _stored(f.job.key), f.reason) for id, f in self.model.failed.items()}
-        assert self._rows(keys.key, keys.job_id) == {(_stored(key), id) for key, id in self.model.keys.items()}
+        seen = {(key, id) for key, id in self._rows(keys.key, keys.job_id) if not key.startswith("behind:")}  # not the waiting lists
+        assert seen == {(_stored(key), id) for key, id in self.model.keys.items()}
+
+    def _learn_what_is_parked(self) -> None:
+        """A claim parks a job that it meets while that is held up, and the end of the old job wakes it."""
+        if self.model.needs_repair:
+            assert not self.queue.drain(queues=["empty"])
+            self.model.needs_repair = False
+        for job in self._jobs():
+            job.parked = bool(job.replaces) and self.queue.get(job.id).available_at is None
+            assert not job.parked or self.model.is_held_up(job), "it waits for nothing"
+            if job.parked:
+                job.held, job.ended, job.due = False, False, True
 
     @invariant()
     def the_counts_are_as_the_model_says(self) -> None:
+        self._learn_what_is_parked()
         seen = {(row.queue, row.pending, row.delayed, row.reserved, row.total) for row in self.queue.stats()}
         assert seen == {_counts(name, [job for job in self._jobs() if job.queue == name]) for name in {job.queue for job in self._jobs()}}
 
