@@ -52,7 +52,7 @@ def offer_turns(model: Model) -> None:
 
 
 def unblocked(model: Model) -> list[list[Job]]:
-    """Groups of due jobs. One job of each group waits for nothing: it has its turn and free slots, and the jobs that it replaces have ended."""
+    """Groups of due jobs. One job of each group waits for nothing: not for its turn, a slot, or a job that it replaces."""
     runs = leased(model)
     # A job that was cancelled, retried and then replaced with another key may still wait for its own first handler.
     runs += [replace(run, plan=JobPlan("", ordered_by=run.job.plan.ordered_by)) for run in runs if run.plan is not run.job.plan]
@@ -60,7 +60,8 @@ def unblocked(model: Model) -> list[list[Job]]:
     for job in model.jobs:
         if is_due(model, job) and (job.plan.ordered_by is None or (job.may_have_turn and not is_key_busy(job, runs))):
             groups.setdefault(job.plan.ordered_by or job, []).append(job)
-    return [group for group in groups.values() if all(has_slots(job, runs) and not may_wait_for_old_job(model, job) for job in group)]
+    with_slots = [group for group in groups.values() if all(has_slots(job, runs) for job in group)]
+    return [group for group in with_slots if not any(may_wait_for_old_job(model, job) for job in group)]
 
 
 def reasons_to_fail(model: Model, job: Job) -> set[str]:
