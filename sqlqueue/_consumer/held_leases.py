@@ -14,20 +14,17 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
 from .._arguments.serialization import to_json
-from .._database import after, by_ready_index, database_of, in_groups, microseconds, now
+from .._database import by_ready_index, database_of, now
 from .._database.queue_database import QueueDatabase
 from .._database.schema import FAR, Tables
 from .._driver.edit import store_json
 from .._driver.renew import extend_leases, lost_leases
-from .._driver.states import has_lease, lease_end, leased_by, lock_leases
+from .._driver.states import has_lease, lease_end, leased_by
 from .._runs.held_job import Progress
 from .._waiting.holds import renew_holds
 from .lanes import Lane, find_lanes, in_lane
 
-__all__ = ["Notes", "find_held_job", "find_locked_jobs", "has_leases", "holds_job", "renew_leases"]
-
-PROBED_JOBS = 10  # at the head of each lane
-DUE_SOON = 1.0  # seconds. A claim postpones a job by less while its unique key is locked
+__all__ = ["Notes", "find_held_job", "has_leases", "holds_job", "renew_leases"]
 
 
 class Notes(NamedTuple):
@@ -127,34 +124,3 @@ def holds_job(connection: sa.Connection, tables: Tables, worker: str, id: int) -
     jobs = tables.jobs
     query = sa.select(jobs.c.id).where(jobs.c.id == id, has_lease(jobs), leased_by(jobs) == worker)
     return connection.scalar(query) is not None
-
-
-def find_locked_jobs(
-    connection: sa.Connection, tables: Tables, worker: str, is_wanted: Callable[[Lane], bool]
-) -> set[int]:
-    """
-    The ids of the next due jobs that a claim would skip, because their rows or their unique keys are locked.
-
-    Of the jobs with an expired lease, only those of this worker count.
-    """
-    jobs = tables.jobs
-    keys = tables.keys
-    soon = after(sa.literal(microseconds(DUE_SOON), sa.BigInteger()))
-    is_candidate = ~has_lease(jobs) | (leased_by(jobs) == worker)
-    first = sa.select(jobs.c.id, jobs.c.unique_key).where(jobs.c.available_at <= soon, is_candidate)
-    first = first.order_by(jobs.c.available_at, jobs.c.id).limit(PROBED_JOBS)
-    due: dict[int, str | None] = {}
-    for lane in filter(is_wanted, find_lanes(connection, tables, ())):
-        if lane.due_in <= DUE_SOON:
-            rows = connection.execute(by_ready_index(first.where(*in_lane(tables, lane)), tables))
-            due.update((row.id, row.unique_key) for row in rows)
-    database = database_of(connection.dialect)
-    locked = set(due)
-    locked_keys: set[str] = set()
-    for ids in in_groups(sorted(due)):
-        locked -= {id for id, *_ in lock_leases(connection, tables, ids)}
-    for names in in_groups(sorted({key for key in due.values() if key is not None})):
-        key_rows = sa.select(keys.c.key)
-        locked_keys.update(connection.scalars(key_rows.where(keys.c.key.in_(names))))
-        locked_keys.difference_update(connection.scalars(database.lock_by_key(key_rows, keys), {"ids": names}))
-    return locked | {id for id, key in due.items() if key in locked_keys}

@@ -44,6 +44,7 @@ __all__ = ["choose_keys", "insert_unique_job"]
 UNUSED = KeyPolicy(kept_for=-86_400 * 10**6)
 """For a spelling that was only locked. It has expired, so it is free, and workers delete it."""
 MAX_REPLACED = 5
+"""The most jobs that a replacement waits for. Several occur only if pushes could not change a waiting job."""
 
 
 def insert_unique_job(

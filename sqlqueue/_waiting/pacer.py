@@ -25,7 +25,7 @@ __all__ = ["Alarm", "Pacer", "Viewpoint"]
 
 RING_AGAIN = 1.0  # seconds, if the round fails or the worker has no free slot for it
 MAX_PER_ROUND = 50  # throttles in one transaction
-MAX_MET = 1000
+MAX_MET = 1000  # settings that a worker remembers from refusals
 
 
 class Alarm(NamedTuple):

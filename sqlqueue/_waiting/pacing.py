@@ -37,8 +37,8 @@ MAX_ROUND = 0.1  # for a slower round jobs would be woken too early to reserve t
 PATIENCE = 0.5  # a woken job has so long to take its permit
 BACKUP_DELAY = 0.25  # after which a worker that has parked a job makes sure that another one wakes the waiters
 
-GROWTH = 4
-MAX_WOKEN = 500
+GROWTH = 4  # each round wakes so many times more jobs while no permit is taken
+MAX_WOKEN = 500  # in one round, for one throttle
 
 
 class Woken(Enum):

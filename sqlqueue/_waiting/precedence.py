@@ -47,7 +47,7 @@ class TurnsSoFar(NamedTuple):
 @dataclass(eq=False)
 class Precedence:
     """
-    Chooses for a worker with these queues.
+    Chooses the waiters that a worker with these queues would claim next.
     """
 
     _connection: sa.Connection

@@ -33,7 +33,7 @@ PREFIX = f"{BEHIND}job:"
 
 class Replacements(Gate):
     """
-    Its keys are the ids of the old jobs, as strings.
+    Parks a job until those that it replaces have ended. The keys of this gate are their ids, as strings.
 
     A suspended job holds up no other, as it may wait for days. Nor does one that waits for its turn, which the new job
     may have.

@@ -39,6 +39,8 @@ class Decision(NamedTuple):
 @dataclass(eq=False)
 class Round:
     """
+    Decides which waiters one transaction wakes, and when the alarms ring next.
+
     Args:
         _moment: the database's time.
         _room: how many jobs the worker can take for each of its own rates. None in a repair.

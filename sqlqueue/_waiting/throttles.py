@@ -39,8 +39,9 @@ __all__ = ["Throttles"]
 
 class Throttles(Gate):
     """
-    Jobs ask a throttle when they start, and not at their claim: outer middleware may decide that they need no permit.
+    The gate of rate limits and circuit breakers.
 
+    Jobs ask a throttle when they start, and not at their claim: outer middleware may decide that they need no permit.
     So it is their settlement that parks them. They are woken in *rounds*, which an alarm or the repair begins.
     """
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from .._consumer.consumer import Consumer
-from .._consumer.held_leases import find_locked_jobs
 from .._consumer.lanes import Lane
+from .._consumer.locked_jobs import find_locked_jobs
 from .._database.queue_database import QueueDatabase
 from .._schedules.scheduler import Scheduler
 from .intake import Intake

@@ -314,7 +314,8 @@ class ClaimPolicy:
         Jobs were woken for permits that come in a moment. Only a search finds them.
         """
         if self.mode is not Mode.BACKING_OFF:
-            self._next_poll = self._search_by = -math.inf
+            self._next_poll = -math.inf
+            self._search_by = -math.inf
 
     def _update_average(self, load: Load) -> None:
         before = self._sampled
