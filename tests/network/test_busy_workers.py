@@ -163,6 +163,17 @@ def test_its_session_is_ended_when_it_locks_a_due_job_or_its_unique_key(database
             assert not is_locked(observer)
 
 
+def test_its_session_is_ended_when_claims_keep_postponing_a_job_whose_key_it_locks(database, queue, observer, account):
+    queue.job(name="mail")(lambda: None)
+    (id,) = push(queue, "mail", unique="once", unique_until="started", delay=600)
+    tables = tables_of(queue)
+    with busy(database, queue, observer, locking(tables.keys)), SteppedWorker(queue, ["default"]) as other:
+        for seconds in (0, 16, 2):
+            change(observer, queue, {"available_at": after(900_000)}, tables.jobs.c.id == id)
+            watch(other, (seconds,))
+        assert not is_locked(observer)
+
+
 def test_a_job_that_its_own_handler_has_locked_is_not_held_up(database, queue, engine, observer, account):
     queue.job(name="mail")(lambda: None)
     (id,) = push(queue, "mail")

@@ -42,6 +42,11 @@ def test_no_job_is_woken_for_the_permit_of_one_that_is_on_its_way(woken, permits
     assert step(0.01, now=0.05, woken=woken, last=last).permits == permits
 
 
+@pytest.mark.parametrize(("waited", "permits"), [(0.4, 0), (0.6, 44)])
+def test_woken_jobs_have_half_a_second_to_take_their_permits(waited, permits):
+    assert step(0, now=waited, woken="UNDER_WAY", last=pacing.LastRound(0.0, 11, at(0))).permits == permits
+
+
 def test_more_and_more_jobs_are_woken_while_none_takes_a_permit():
     counts = [11]
     for _ in range(4):

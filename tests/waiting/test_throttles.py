@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlqueue import Fixed, JobContext, Queue, Release
 from sqlqueue.middleware import RateLimited, SkipIf, ThrottlesExceptions
 from sqlqueue.testing import Clock
-from tests.support.internals import RateOfEachWorker, asking, own_database, tables_of
+from tests.support.internals import RateOfEachWorker, Repairs, asking, own_database, tables_of
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import jobs_in, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
@@ -332,6 +332,19 @@ def test_a_worker_takes_over_the_alarm_although_new_jobs_take_every_permit(fleet
         fleet.work()
     assert not fleet.workers[0].services.consumer.pacer.alarm_of("rate:job/").is_backup
     assert fleet.wait(HOUR) == ["waiter"]
+
+
+def test_an_alarm_rings_again_a_second_after_its_round_has_failed(fleet, monkeypatch):
+    def fail(*arguments):
+        raise sa.exc.OperationalError("", {}, ConnectionError("the connection is lost"))
+
+    fleet.deploy(hourly())
+    fleet.push("a", "b")
+    fleet.work()
+    with monkeypatch.context() as patch:
+        patch.setattr(Repairs, "ring", fail)
+        assert fleet.wait() == []
+    assert fleet.work(1.2) == ["b"]
 
 
 def test_one_worker_wakes_the_waiters_for_all(fleet):
