@@ -8,26 +8,31 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from enum import Enum, auto
+from typing import Any
 
 import sqlalchemy as sa
 
 from .._database import after, database_of, now, queue_list
 from .._database.controls import TROUBLE, remove_control, set_control
 from .._database.expressions import microseconds
-from .._database.schema import Tables, built_once
+from .._database.heartbeats import OVERDUE
+from .._database.schema import Query, Tables, built_once
 from .._version import __version__
 
 __all__ = [
     "DEAD_AFTER",
     "HEARTBEAT_SECONDS",
+    "Idle",
     "WorkerInfo",
+    "count_peers",
     "delete_dead_worker",
     "deregister_worker",
     "is_unserved",
     "list_workers",
     "register_worker",
     "report_trouble",
-    "set_asleep",
+    "set_idle",
     "was_running_jobs",
     "write_heartbeat",
 ]
@@ -35,6 +40,18 @@ __all__ = [
 HEARTBEAT_SECONDS = 10.0
 ALIVE_FOR = 6 * HEARTBEAT_SECONDS  # after its last heartbeat
 DEAD_AFTER = 600.0  # seconds after which the row is deleted
+
+
+class Idle(Enum):
+    """
+    Whether a worker is registered as idle, and how it finds new jobs then.
+    """
+
+    NO = auto()
+    NOTIFIED = auto()
+    """The column `asleep` is true, which makes pushes on PostgreSQL notify."""
+    POLLING = auto()
+    """The column `queues` ends with a second comma, which older releases ignore."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +81,18 @@ class WorkerInfo:
 
 
 def register_worker(
-    connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], *, asleep: bool = False
+    connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], *, idle: Idle = Idle.NO
 ) -> None:
     """
     Insert the row of a worker, unless it is there.
     """
     values = {
         "id": name,
-        "queues": queue_list(queues),
+        "queues": _stored_queues(queues, idle),
         "version": __version__,
         "since": now(),
         "heartbeat": now(),
-        "asleep": asleep,
+        "asleep": idle is Idle.NOTIFIED,
         "ended": 0,
     }
     database_of(connection.dialect).insert_if_absent(connection, tables.workers, values)
@@ -91,11 +108,29 @@ def write_heartbeat(
     return connection.execute(_heartbeat(tables), values).rowcount > 0
 
 
-def set_asleep(connection: sa.Connection, tables: Tables, name: str, *, asleep: bool) -> None:
+def set_idle(connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], idle: Idle) -> None:
     """
-    Record whether pushes have to wake a worker.
+    Register a worker as idle or busy.
     """
-    connection.execute(_asleep(tables), {"worker": name, "is_asleep": asleep})
+    values = {"worker": name, "served": _stored_queues(queues, idle), "is_asleep": idle is Idle.NOTIFIED}
+    connection.execute(_idling(tables), values)
+
+
+def count_peers(tables: Tables, name: str, queues: Sequence[str]) -> Query:
+    """
+    A query for one row that counts the other live workers of the same queues.
+
+    `peers` is all of them. `notified` and `polling` are the idle ones, and `notified_before` and `polling_before` those
+    whose names sort before this one.
+    """
+    workers = tables.workers.c
+    polling = _stored_queues(queues, Idle.POLLING)
+    counts: list[sa.ColumnElement[Any]] = [sa.func.count().label("peers")]
+    for label, is_idle in (("notified", workers.asleep), ("polling", workers.queues == polling)):
+        counts.append(sa.func.count(sa.case((is_idle, workers.id))).label(label))
+        counts.append(sa.func.count(sa.case((is_idle & (workers.id < name), workers.id))).label(f"{label}_before"))
+    has_same_queues = (workers.queues == queue_list(queues)) | (workers.queues == polling)
+    return sa.select(*counts).where(workers.id != name, has_same_queues, workers.heartbeat > _ago(OVERDUE))
 
 
 def deregister_worker(connection: sa.Connection, tables: Tables, name: str) -> None:
@@ -166,6 +201,10 @@ def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
     return bool(connection.scalar(query, execution_options={"schema_translate_map": {tables.jobs.schema: schema}}))
 
 
+def _stored_queues(queues: Sequence[str], idle: Idle) -> str:
+    return queue_list(queues) + ("," if idle is Idle.POLLING else "")
+
+
 def _alive(tables: Tables) -> sa.ColumnElement[bool]:
     return tables.workers.c.heartbeat > _ago(ALIVE_FOR)
 
@@ -182,7 +221,7 @@ def _heartbeat(tables: Tables) -> sa.Update:
 
 
 @built_once
-def _asleep(tables: Tables) -> sa.Update:
+def _idling(tables: Tables) -> sa.Update:
     workers = tables.workers
-    asleep = sa.bindparam("is_asleep", type_=sa.Boolean())
-    return sa.update(workers).where(workers.c.id == sa.bindparam("worker")).values(asleep=asleep)
+    values = {"queues": sa.bindparam("served"), "asleep": sa.bindparam("is_asleep", type_=sa.Boolean())}
+    return sa.update(workers).where(workers.c.id == sa.bindparam("worker")).values(values)

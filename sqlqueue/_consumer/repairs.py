@@ -29,7 +29,7 @@ from .._waiting.snapshots import SnapshotWatch
 from .._workflows.counts import unfolded_batches
 from .finding.finder import Finder
 
-__all__ = ["Repairs"]
+__all__ = ["Repairs", "waits_in_use"]
 
 
 @dataclass(eq=False)
@@ -107,16 +107,19 @@ class Repairs:
         Locked keys are left out: a repair would be in vain, and the next one would come later and later.
         """
         self._locked.recheck()
-        stalls = self._database.read(self._read_stalls)
+        stalls = self._database.read(self._read_stalls, autocommit=True)
         return {key: state for key, state in stalls.items() if key not in self._locked.keys}
 
-    def watch(self) -> dict[Key, int]:
+    def watch(self, *, searches: bool = True) -> dict[Key, int]:
         """
         `find_stalls` for a worker, which calls it every second.
 
         While order keys or limits are in use, it also looks for an old snapshot.
+
+        Args:
+            searches: False if another worker searches for stalls, or there can be none.
         """
-        stalls = self.find_stalls()
+        stalls = self.find_stalls() if searches or self._locked.keys else {}
         engine = self._database.engine
         watch = self._watch
         was_on = watch.is_on
@@ -175,8 +178,14 @@ def _logging_errors() -> Iterator[None]:
         )
 
 
+def waits_in_use(tables: Tables) -> dict[str, sa.Exists]:
+    """
+    For each kind of gate, and last for batches: whether any could be stalled.
+    """
+    gates_in_use = {kind: gate.in_use(tables).exists() for kind, gate in GATES.items()}
+    return gates_in_use | {BATCH: sa.select(tables.batch_changes.c.id).exists()}
+
+
 @built_once
 def _in_use(tables: Tables) -> Query:
-    gates_in_use = [gate.in_use(tables).exists() for gate in GATES.values()]
-    has_batch_changes = sa.select(tables.batch_changes.c.id).exists()
-    return sa.select(*gates_in_use, has_batch_changes)
+    return sa.select(*waits_in_use(tables).values())

@@ -61,6 +61,8 @@ class ClaimRequest:
     For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is
     due.
     """
+    is_poll: bool = False
+    """Probably nothing is due, so search before a transaction is opened."""
     skip: Collection[int] = ()
     """The ids of jobs that may not be taken."""
     count_failed: Callable[[Sequence[tuple[str, ClaimedRow, Failure]]], None] | None = None

@@ -33,6 +33,8 @@ from .._waiting.holds import end_holds
 
 __all__ = ["Results", "Settlement", "settle"]
 
+SOON = 60.0  # seconds. The polls of idle workers find a later due time in time
+
 
 class Settlement(NamedTuple):
     """
@@ -179,6 +181,9 @@ def _end_leases(
     store_findings(connection, tables, learned)
     if released:
         release_jobs(connection, tables, released)
+        # This worker may be full or gone when they are due, and the others poll rarely.
+        queues = {job.id: job.queue for job, _, _ in staying}
+        wake_workers(connection, tables, {queues[job.id] for job in released if job.delay < SOON}, are_due=False)
     if rewrites := [(job, outcome.rewrite) for job, outcome, _ in staying if outcome.rewrite is not None]:
         rewrite_rows(connection, tables, rewrites)
     if returned:

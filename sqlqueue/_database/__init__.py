@@ -12,7 +12,16 @@ from __future__ import annotations
 
 from .connections.connecting import SLOW_CONNECT
 from .connections.engines import consumer_engine, producer_engine
-from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, in_groups, schema_of, table_name
+from .dialects.base import (
+    MAX_IDS_PER_STATEMENT,
+    CannotListen,
+    Database,
+    Listener,
+    Subscriber,
+    in_groups,
+    schema_of,
+    table_name,
+)
 from .dialects.failover import failover_during, follow_failovers
 from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index
 from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
@@ -20,7 +29,7 @@ from .dialects.sqlite import READS
 from .dialects.urls import OFFLINE_URLS, consumer_url, database_label, database_of, missing_file
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
 from .expressions import after, before, json_rows, microseconds, now, now_read, rows_as_json
-from .statements import has_steps, lock_or_insert, wake_workers
+from .statements import has_steps, lock_or_insert, wake_other_workers, wake_workers
 
 __all__ = [
     "DATABASE_ERRORS",
@@ -32,6 +41,7 @@ __all__ = [
     "Database",
     "ErrorKind",
     "Listener",
+    "Subscriber",
     "after",
     "before",
     "by_fair_index",
@@ -62,6 +72,7 @@ __all__ = [
     "rows_as_json",
     "schema_of",
     "table_name",
+    "wake_other_workers",
     "wake_row_of",
     "wake_sleepers",
     "wake_workers",

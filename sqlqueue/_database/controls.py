@@ -22,6 +22,7 @@ __all__ = [
     "list_controls",
     "paused_queues",
     "remove_control",
+    "requests_to_workers",
     "set_control",
 ]
 
@@ -40,6 +41,14 @@ def list_controls(connection: sa.Connection, tables: Tables) -> dict[str, str | 
     """
     controls = tables.controls.c
     return {row.name: row.value for row in connection.execute(sa.select(controls.name, controls.value))}
+
+
+def requests_to_workers(tables: Tables) -> sa.ColumnElement[bool]:
+    """
+    The condition for the controls that workers have to obey.
+    """
+    name = tables.controls.c.name
+    return sa.or_(name == RESTART, *(name.like(f"{prefix}%") for prefix in (PAUSE, CANCEL, TERMINATE)))
 
 
 def paused_queues(controls: Iterable[str]) -> frozenset[str]:

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from .expressions import after, microseconds, now
 from .schema import Query, Tables, built_once
 
-__all__ = ["overdue_workers"]
+__all__ = ["OVERDUE", "overdue_workers"]
 
 OVERDUE = 13.0  # seconds. Heartbeats are at most 12.5 apart
 

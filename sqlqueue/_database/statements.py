@@ -11,11 +11,11 @@ import sqlalchemy as sa
 
 from .._jobs.own_headers import STEPS
 from .dialects.base import in_groups
-from .dialects.notifications import channel_of, wake_sleepers
+from .dialects.notifications import channel_of, wake_more, wake_sleepers
 from .dialects.urls import database_of
 from .schema import Query, Tables, built_once
 
-__all__ = ["has_steps", "lock_or_insert", "wake_workers"]
+__all__ = ["has_steps", "lock_or_insert", "wake_other_workers", "wake_workers"]
 
 
 def has_steps(table: sa.Table) -> sa.ColumnElement[bool]:
@@ -52,14 +52,31 @@ def lock_or_insert(
     return locked
 
 
-def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[str]) -> None:
+def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[str], *, are_due: bool = True) -> None:
     """
-    Wake the idle workers of these queues at the commit, where they poll rarely.
+    Wake one idle worker for each of these queues at the commit, where workers poll rarely.
+
+    Args:
+        are_due: False if the jobs are due later. Then all idle workers learn in their turns when that is.
     """
     if queues and database_of(connection.dialect).wakes_by_push(connection):
-        connection.execute(_waking(tables), {"queues": sorted(set(queues)), "channel": channel_of(connection, tables)})
+        values = {"queues": sorted(set(queues)), "channel": channel_of(connection, tables)}
+        connection.execute(_waking(tables, are_due), values)
+
+
+def wake_other_workers(connection: sa.Connection, tables: Tables, queues: Collection[str], worker: str) -> None:
+    """
+    On PostgreSQL, wake a few idle workers for each of these queues, but not this one.
+    """
+    values = {"queues": sorted(queues), "channel": channel_of(connection, tables), "worker": worker}
+    connection.execute(_waking_more(tables), values)
 
 
 @built_once
-def _waking(tables: Tables) -> Query:
-    return sa.select(wake_sleepers(tables))
+def _waking(tables: Tables, names_one: bool) -> Query:
+    return sa.select(wake_sleepers(tables, names_one=names_one))
+
+
+@built_once
+def _waking_more(tables: Tables) -> Query:
+    return sa.select(wake_more(tables))

@@ -7,7 +7,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 from typing import Any, TypeVar
 
@@ -31,6 +31,7 @@ from .declared_rows import (
     write_notes,
 )
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
+from .outlook import Outlook
 from .planning import Skip, is_waiting, plan
 from .stored_rows import clock_and_first_due, due_names, fire_due, late_names, record_error, record_wait
 from .values import Schedule
@@ -41,6 +42,7 @@ T = TypeVar("T")
 
 LATE = timedelta(seconds=5)  # workers fire a schedule within about a second
 CONFIRM_EVERY = LIVE / 4  # so that a rule outlasts a few failed confirmations
+CLOCK_ERROR = 0.1  # seconds by which a worker may underestimate the time of the database
 HANDOVER_TIME = timedelta(seconds=5)
 """After a worker has stopped, the others with its rule have this long to confirm it."""
 
@@ -78,13 +80,17 @@ class Scheduler:
         self._clock_offset = 0.0
         self._quiet_until = 0.0
 
-    def try_to_run(self, stop: threading.Event) -> float:
+    def try_to_run(self, stop: threading.Event, outlook: Outlook | None = None) -> float:
         """
         `run`, with errors logged: the claimer reports an outage. Returns the seconds until the next full second of the
         database's clock, which is when schedules fall due.
+
+        Args:
+            outlook: a recent one. If it shows that there is nothing to do, no statement is sent.
         """
         try:
-            self.run(stop=stop)
+            if outlook is None or self._has_work(outlook):
+                self.run(stop=stop)
         except Exception as error:
             now = self._clock()
             if now >= self._quiet_until:
@@ -93,6 +99,19 @@ class Scheduler:
                 report = log.info if is_outage else log.warning
                 report("schedules cannot be checked: %s", first_line(error))
         return 1 - (self._clock() + self._clock_offset) % 1
+
+    def _has_work(self, outlook: Outlook) -> bool:
+        self._clock_offset = outlook.clock_offset
+        present = datetime.fromtimestamp(self._clock() + outlook.clock_offset + CLOCK_ERROR, UTC)
+        if self._started is None or (outlook.first_due is not None and outlook.first_due <= present):
+            return True
+        declared = self._declared.by_name
+        if not declared:
+            return False
+        if self._announced is None or outlook.confirmed_at is None or outlook.recorded != len(declared):
+            return True
+        has_new_rules = declared.keys() != self._in_force_since.keys()
+        return has_new_rules or present - min(outlook.confirmed_at, self._announced) > CONFIRM_EVERY
 
     def run(self, moment: datetime | None = None, stop: threading.Event | None = None) -> None:
         """
@@ -104,7 +123,7 @@ class Scheduler:
         if schedules := list(self._declared.by_name.values()):
             self._run_declared(schedules, moment)
         # Stored schedules come last: declared ones must keep firing if a worker lacks privileges on this newer table.
-        clock, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
+        clock, first_due = self._database.read(partial(clock_and_first_due, tables=self._tables), autocommit=True)
         self._clock_offset = clock.timestamp() - self._clock()
         present = moment or clock
         self._started = self._started or present
@@ -152,7 +171,7 @@ class Scheduler:
             present = moment or read_clock(connection)
             return present, {row.name: row for row in connection.execute(sa.select(self._tables.schedules))}
 
-        present, rows = self._database.read(read_rows)
+        present, rows = self._database.read(read_rows, autocommit=True)
         stored_rules = {name: row.rule for name, row in rows.items()}
         ours = [schedule for schedule in schedules if stored_rules.get(schedule.name) == schedule.rule.text]
         if stale := [schedule for schedule in ours if present - rows[schedule.name].seen_at > CONFIRM_EVERY]:

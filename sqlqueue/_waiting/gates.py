@@ -4,7 +4,7 @@ The kinds of gates, and the questions that are put to all of them without a lock
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -22,7 +22,7 @@ from .snapshots import SnapshotWatch
 from .throttles import Throttles
 from .turns import Turns
 
-__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "may_last", "rivals_of", "stalled_keys"]
+__all__ = ["GATES", "WAIT_MARKS", "concerns_each_worker", "find_blockers", "may_last", "rivals_of", "stalled_keys"]
 
 GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacements, Turns, Limits)}
 """In the order in which they are locked."""
@@ -40,6 +40,13 @@ def stalled_keys(
     gates = [gate(connection, tables, watch, pacer) for gate in used]
     holds = current_holds(connection, tables) if gates else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
+
+
+def concerns_each_worker(kinds: Collection[str]) -> bool:
+    """
+    Whether workers see different stalls in these kinds of gates. Each has its own rates, and its own code.
+    """
+    return Throttles.kind in kinds
 
 
 def may_last(key: Key) -> bool:

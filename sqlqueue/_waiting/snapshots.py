@@ -76,7 +76,7 @@ class SnapshotWatch:
         Read the age of the oldest snapshot, and use the journal for as long as it is old.
         """
         self.has_seen_keys = False
-        oldest, following = write(lambda connection: database_of(connection.dialect).oldest_snapshot(connection))
+        oldest, following = write(_oldest_snapshot, autocommit=True)
         is_old = bool(self._samples) and oldest < min(self._samples[0], following - MIN_XID_AGE)
         self._samples.append(following)
         if not is_old or write(lambda connection: _has_earlier_release(connection, tables)):
@@ -112,6 +112,10 @@ class SnapshotWatch:
         elif awaited is None or not awaited[1] & writers:
             self.horizon = awaited[0] if awaited else self.horizon
             self._awaited = (highest, writers)
+
+
+def _oldest_snapshot(connection: sa.Connection) -> tuple[int, int]:
+    return database_of(connection.dialect).oldest_snapshot(connection)
 
 
 def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:

@@ -1,21 +1,23 @@
 """
-Listens for pushes by other processes, on PostgreSQL and SQLite.
+Registers a worker as idle, and listens for pushes by other processes on PostgreSQL and SQLite.
 """
 
 from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from functools import partial
 
-from .._admin.workers import set_asleep
+from .._admin.workers import Idle, set_idle
 from .._consumer.job_source import JobSource
 from .._consumer.requests import ClaimRequest
-from .._database import CannotListen, Listener, database_of, first_line
+from .._database import DATABASE_ERRORS, CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
 from .._database.queue_database import QueueDatabase
 from .._database.shared_sessions import shares_sessions
 from .._jobs.delivery import Delivery
+from .._jobs.news import News
 from .._patches.pools import outside_the_pool
 from .._telemetry.logs import log
 from .outages import OutageMonitor
@@ -37,6 +39,8 @@ class ChangeListener:
     On PostgreSQL pushes send a NOTIFY only while a worker is registered as idle. After a worker has registered, it
     polls once more: a push that was committed before has sent no NOTIFY. Nor has a transaction that began before and
     commits later, so the worker goes on polling, at intervals that grow slowly.
+
+    A worker that gets no notifications registers as idle too, if there are others with which it can take turns.
     """
 
     _settings: Settings
@@ -48,14 +52,29 @@ class ChangeListener:
 
     def __post_init__(self) -> None:
         self.is_listening = False
-        """Any push ends a sleep."""
+        """It hears of every push."""
+        self.idle = Idle.NO
+        """Whether it takes turns with other idle workers, and with which."""
+        self._registered = Idle.NO
+        """What its row says."""
         self._watch: Listener | None = None
         self._retry_at = -math.inf if self._settings.notify and not self._settings.stop_when_empty else math.inf
 
-    def start_listening(self) -> bool:
+    @property
+    def has_connection(self) -> bool:
+        watch = self._watch
+        return watch is not None and watch.connection is not None
+
+    def start_idling(self, *, has_peers: bool) -> bool:
         """
-        Try to start listening. Returns True only if this call started it.
+        Register as idle, and try to start listening. Returns True only if this call has started to listen.
         """
+        has_started = self._start_listening()
+        if not self.has_connection:
+            self._register_in_pool(Idle.POLLING if has_peers else Idle.NO)
+        return has_started
+
+    def _start_listening(self) -> bool:
         if self.is_listening or self._clock() < self._retry_at or not isinstance(self.wakeup, SocketWakeup):
             return False
         try:
@@ -64,7 +83,8 @@ class ChangeListener:
                     self._watch = self._open(self.wakeup)
                 if self._watch is None:  # this setup only supports polling, so do not try again
                     self._retry_at = math.inf
-                self._register(is_idle=True)
+                self._register_as_notified(Idle.NOTIFIED)
+                self.is_listening = self._watch is not None
         except CannotListen as error:
             self._retry_at = math.inf
             log.info("polling for new jobs: %s", error)
@@ -75,16 +95,35 @@ class ChangeListener:
     def _open(self, wakeup: SocketWakeup) -> Listener | None:
         engine = self._database.engine
         tables = self._database.tables
-        force = self._settings.force_listen
+        settings = self._settings
+        force = settings.force_listen
         if force and shares_sessions(self._database):
             log.warning("polling for new jobs: --force-listen is ignored, as the pooler shares the server's sessions")
             return None
+        worker = Subscriber(settings.name, settings.queues)
         with outside_the_pool():
-            return database_of(engine.dialect).listen(engine, tables, self._settings.queues, wakeup.socket, force)
+            return database_of(engine.dialect).listen(engine, tables, worker, wakeup.socket, force)
 
-    def stop_listening(self) -> None:
+    def stop_idling(self) -> None:
+        """
+        Register as busy, and stop listening.
+        """
+        self.is_listening = False
         try:
-            self._register(is_idle=False)
+            self._register_as_notified(Idle.NO)
+        except Exception as error:
+            self._lose(error)
+        self._register_in_pool(Idle.NO)
+
+    def wake_others(self, queues: Collection[str]) -> None:
+        """
+        Wake a few other idle workers of these queues. Without notifications they find the jobs in their turns.
+        """
+        if self._watch is None or (connection := self._watch.connection) is None:
+            return
+        try:
+            with self._database.deadline(connection):
+                wake_other_workers(connection, self._database.tables, queues, self._settings.name)
         except Exception as error:
             self._lose(error)
 
@@ -96,26 +135,26 @@ class ChangeListener:
             return
         self._outages.lacks_connections = False
         self._database.free_connections()
-        if self._watch is not None and self._watch.connection is not None:
-            self.stop_listening()
+        if self.has_connection:
+            self.stop_idling()
             self._lose(ConnectionError("its connection is needed for jobs"))
 
-    def wait(self, seconds: float, *, for_pushes: bool) -> bool:
+    def wait(self, seconds: float, *, for_pushes: bool, known: News) -> News:
         """
-        Sleep until the wakeup is set, for at most `seconds`. Returns True if a change in the database ended the sleep.
+        Sleep until the wakeup is set or there is more urgent news than `known`, for at most `seconds`.
         """
         assert isinstance(self.wakeup, SocketWakeup)
         if self._watch is None or not for_pushes:
             self.wakeup.wait(seconds)
-            return False
+            return News.NONE
         try:
-            has_changed = self._watch.wait(seconds)
+            news = self._watch.wait(seconds, known)
         except Exception as error:
             self._lose(error)
-            has_changed = True
-        if not has_changed:
+            news = News.FOR_US
+        if news <= known:
             self.wakeup.wait(0)  # or its byte would end the next sleep too
-        return has_changed
+        return news
 
     def take_announced(self) -> tuple[str, int] | None:
         """
@@ -139,16 +178,36 @@ class ChangeListener:
             self._lose(error)
             return []
 
-    def _register(self, *, is_idle: bool) -> None:
+    def _register_as_notified(self, idle: Idle) -> None:
         """
-        Register the worker as idle or busy, on databases where pushes check that before they notify.
+        Write the registration on the listener's connection, if it has one.
         """
-        if self._watch is not None:
-            if self._watch.connection is not None:
-                with self._database.deadline(self._watch.connection):
-                    set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
-                    self._watch.connection.commit()
-            self.is_listening = is_idle
+        if self._watch is None or (connection := self._watch.connection) is None or idle is self._registered:
+            return
+        settings = self._settings
+        with self._database.deadline(connection):
+            set_idle(connection, self._database.tables, settings.name, settings.queues, idle)
+            connection.commit()
+        self.idle = idle
+        self._registered = idle
+
+    def _register_in_pool(self, idle: Idle) -> None:
+        """
+        Write the registration on a pooled connection, if it has changed. After a failure, the next call tries again.
+        """
+        self.idle = Idle.NO  # no other worker knows yet that this one takes turns
+        if idle is not self._registered:
+            settings = self._settings
+            write = partial(
+                set_idle, tables=self._database.tables, name=settings.name, queues=settings.queues, idle=idle
+            )
+            try:
+                self._database.write(write, tries=1, autocommit=True)
+            except DATABASE_ERRORS as error:  # claims report an outage
+                log.debug("the worker cannot register as idle or busy: %s", first_line(error))
+                return
+        self.idle = idle
+        self._registered = idle
 
     def _lose(self, error: Exception) -> None:
         """
@@ -162,6 +221,7 @@ class ChangeListener:
         watch = self._watch
         self._watch = None
         self.is_listening = False
+        self.idle = Idle.NO
         if watch is not None:
             with contextlib.suppress(Exception):
                 watch.close()

@@ -9,18 +9,32 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from operator import attrgetter
 
+from .._admin.workers import Idle
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
 from .._database import DATABASE_ERRORS, database_of, first_line
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
+from .._jobs.news import News
 from .._telemetry.logs import log
 from .._waiting.gate import gated
 from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use
 from .outages import OutageMonitor
-from .policy.claiming import ClaimJobs, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, WaitToClaim
+from .policy.claiming import (
+    ClaimJobs,
+    ClaimPolicy,
+    Found,
+    Load,
+    ReturnWaiting,
+    Stop,
+    StopIdling,
+    WaitToClaim,
+    WakeOthers,
+)
+from .policy.fleet import ALONE
+from .pulse import Pulse
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -46,6 +60,7 @@ class Claimer:
     _settler: Settler
     _outages: OutageMonitor
     _listener: ChangeListener
+    _pulse: Pulse
     _finish: Callable[[str], object]
 
     def __post_init__(self) -> None:
@@ -53,6 +68,9 @@ class Claimer:
         self.wakeup = self._listener.wakeup
         self._policy = ClaimPolicy(settings.concurrency, settings.max_time, settings.max_memory, settings.poll_max)
         self._waits_for_pushes = False
+        self._known_news = News.NONE
+        self._last_queues: set[str] = set()
+        """The queues of the jobs of the last claim, if the worker was listening."""
 
     def step(self, now: float) -> float:
         """
@@ -68,16 +86,19 @@ class Claimer:
         match self._policy.decide(now, load):
             case ClaimJobs() as claim:
                 self._claim(now, claim, load)
-            case WaitToClaim(until, wake_at, for_pushes):
+            case WaitToClaim(until, wake_at, for_pushes, known):
                 self._waits_for_pushes = for_pushes
+                self._known_news = known
                 self._slots.wake_at(wake_at)
                 if self._slots.busy <= wake_at < load.busy:  # avoid a lost wakeup
                     return now
                 return until if until < pacer.next_at else pacer.next_at
             case ReturnWaiting():
                 self._slots.return_waiting()
-            case StopListening():
-                self._listener.stop_listening()
+            case StopIdling():
+                self._listener.stop_idling()
+            case WakeOthers():
+                self._listener.wake_others(self._last_queues)
             case Stop(reason):
                 self._finish(reason)
         return now
@@ -86,8 +107,8 @@ class Claimer:
         """
         Sleep between two steps. A notification of a push also ends the sleep.
         """
-        if self._listener.wait(seconds, for_pushes=self._waits_for_pushes):
-            self._policy.observe_wakeup()
+        if news := self._listener.wait(seconds, for_pushes=self._waits_for_pushes, known=self._known_news):
+            self._policy.observe_news(self._environment.clock(), news)
 
     def _ring(self, now: float) -> None:
         """
@@ -105,6 +126,7 @@ class Claimer:
     def _load(self) -> Load:
         settings = self._settings
         slots = self._slots
+        idle = self._listener.idle
         # Read before `slots.given`, because a job may be returned in between.
         may_return_jobs = settings.max_jobs is not None and slots.has_unstarted()
         return Load(
@@ -114,14 +136,17 @@ class Claimer:
             jobs_left=sys.maxsize if settings.max_jobs is None else settings.max_jobs - slots.given,
             may_return_jobs=may_return_jobs,
             memory=0.0 if settings.max_memory is None else memory_in_use(),
-            is_listening=self._listener.is_listening,
+            is_idle=self._listener.is_listening or idle is not Idle.NO,
+            place=ALONE if idle is Idle.NO else self._pulse.place(idle),
         )
 
     def _claim(self, began: float, claim: ClaimJobs, load: Load) -> None:
         settings = self._settings
         listener = self._listener
         listener.free_connections()
-        request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
+        request = self._intake.begin_claim(
+            claim.free, claim.prefetch, best_effort=True, is_poll=claim.is_poll, max_jobs=load.jobs_left
+        )
         try:
             with self._outages.asking("claim"):
                 lane = listener.take_announced()
@@ -135,7 +160,10 @@ class Claimer:
             return
         self._intake.start(deliveries)
         took = self._environment.clock() - began
-        has_begun_to_listen = not deliveries and listener.start_listening()
+        has_begun_to_listen = not deliveries and listener.start_idling(has_peers=self._pulse.has_peers)
+        if listener.is_listening:
+            self._last_queues = {job.queue for job in deliveries}
+        due_in, retry_in = self._consumer.finder.timers(settings.queues)
         has_fair_keys = any(job.fair_key is not None for job in deliveries)
         found = Found(
             len(deliveries),
@@ -143,9 +171,9 @@ class Claimer:
             gated=len([job for job in gated(deliveries) if job.chunk is None]),
             all_may_wait=all(map(attrgetter("may_wait"), deliveries)),
             was_announced=was_announced,
-            missed_announced=lane is not None and not deliveries,
             may_have_more=has_begun_to_listen or self._consumer.finder.lookahead > 0,
-            due_in=self._consumer.finder.soonest(settings.queues),
+            due_in=due_in,
+            retry_in=retry_in,
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
             jitter=self._environment.random(),
@@ -161,7 +189,7 @@ class Claimer:
         """
         if claim.announced and lane is not None:
             deliveries = self._listener.claim(lane, request)
-            if deliveries or not claim.must_search:
+            if deliveries:
                 return deliveries, True
         deliveries = self._consumer.source.claim(request)
         if not deliveries:  # the finder may have skipped a costly search, so try the announced lane

@@ -7,8 +7,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-import sqlalchemy as sa
-
 from .._admin.worker_descriptions import delete_description, describe_worker, store_description
 from .._admin.workers import deregister_worker, register_worker, report_trouble, write_heartbeat
 from .._database.connections.watching import abandoned_marks
@@ -69,11 +67,12 @@ class Heartbeat:
         started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
         running = dict(label for _, label in started[:MAX_LISTED])
 
-        def write(connection: sa.Connection) -> None:
-            if not write_heartbeat(connection, tables, settings.name, running, self._in_flight.counts.total()):
-                register_worker(connection, tables, settings.name, settings.queues, asleep=self._listener.is_listening)
-
-        self._database.write(write, maybe_applied=lambda: None)  # it can be repeated
+        ended = self._in_flight.counts.total()
+        beat = partial(write_heartbeat, tables=tables, name=settings.name, running=running, ended=ended)
+        if not self._database.write(beat, maybe_applied=lambda: None, autocommit=True):  # it can be repeated
+            idle = self._listener.idle
+            register = partial(register_worker, tables=tables, name=settings.name, queues=settings.queues, idle=idle)
+            self._database.write(register, maybe_applied=lambda: None)
         trouble = self._outages.lasting
         if trouble is not None or self._has_reported:
             self._has_reported = True

@@ -21,6 +21,7 @@ from .._waiting.holds import delete_expired_holds
 from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .periodic import Task
+from .pulse import Pulse
 from .repairer import REPAIR_EVERY, Repairer
 from .vanished_workers import VanishedWorkers
 
@@ -40,16 +41,15 @@ class Maintenance:
 
     _database: QueueDatabase
     _in_flight: InFlight
+    _pulse: Pulse
+    _clock: Callable[[], float]
     _expired_since: datetime = LONGEST_AGO
 
     def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
         database = self._database
-        tasks = [
+        sweeps = [
             Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
-            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
-            Task("repair", REPAIR_EVERY, repairer.run),
             Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds)),
-            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
             Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
             Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
             Task("old steps and signals", CLEAN_EVERY, _in_steps(StepSweeps(database).run)),
@@ -58,8 +58,13 @@ class Maintenance:
             Task("old schedules", CLEAN_EVERY, partial(self._write, delete_old_schedules)),
         ]
         if keep_failed is not None:
-            tasks.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
-        return tasks
+            sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
+        return [
+            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
+            Task("repair", REPAIR_EVERY, repairer.run),
+            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
+            *(sweep._replace(run=_SharedSweep(sweep, self._pulse, self._clock).run) for sweep in sweeps),
+        ]
 
     def write_history(self) -> None:
         if recent := self._in_flight.take_recent():
@@ -76,6 +81,27 @@ class Maintenance:
     def _write(self, operation: Callable[..., None], *arguments: object) -> None:
         database = self._database
         database.write(lambda connection: operation(connection, database.tables, *arguments))
+
+
+class _SharedSweep:
+    """
+    Runs a task only in this worker's turn, so that all idle workers together run it as often as one.
+    """
+
+    def __init__(self, task: Task, pulse: Pulse, clock: Callable[[], float]) -> None:
+        self._task = task
+        self._pulse = pulse
+        self._clock = clock
+        self._asked_at = clock()
+        self._pause: float | None = None
+        """Not None while the sweep has more steps to go."""
+
+    def run(self) -> float | None:
+        since = self._asked_at
+        self._asked_at = self._clock()
+        if self._pause is not None or self._pulse.has_had_turn(since, self._asked_at, self._task.every):
+            self._pause = self._task.run()
+        return self._pause
 
 
 def _in_steps(prune: Callable[[], bool]) -> Callable[[], float | None]:

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from .._consumer.budget import Budget
 from .._consumer.repairs import Repairs
 from .._waiting.gate import Key
-from .._waiting.gates import may_last
+from .._waiting.gates import concerns_each_worker, may_last
+from .pulse import Pulse
 
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
@@ -24,6 +25,7 @@ class Repairer:
     """
 
     _repairs: Repairs
+    _pulse: Pulse
     _clock: Callable[[], float]
     _wake: Callable[[], object]
 
@@ -31,6 +33,7 @@ class Repairer:
         self._sightings: dict[tuple[Key, int], int] = {}
         """How often each stall has been seen in the same state."""
         self._budget = Budget(self._clock)
+        self._last_run = self._clock()
 
     @property
     def failed_repairs(self) -> list[tuple[Key, int]]:
@@ -46,10 +49,23 @@ class Repairer:
         Returns the seconds until the next run if the search was slow: it reads every order key and limit in use.
         """
         began = self._clock()
-        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch().items()}
+        stalls = self._repairs.watch(searches=self._has_to_search(began))
+        self._last_run = began
+        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in stalls.items()}
         self._budget.spend("stalls", self._clock() - began)
         stalled = [key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]
         if self._repairs.repair(stalled):
             self._wake()
         pause = self._budget.pause("stalls")
         return pause if pause > REPAIR_EVERY else None
+
+    def _has_to_search(self, now: float) -> bool:
+        """
+        Idle workers take turns, and the one that has seen a stall follows it up.
+        """
+        overview = self._pulse.overview
+        if overview is None or self._sightings:
+            return True
+        if concerns_each_worker(overview.waits_in_use):
+            return True
+        return bool(overview.waits_in_use) and self._pulse.has_had_turn(self._last_run, now, REPAIR_EVERY)

@@ -37,6 +37,7 @@ from .outages import LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import REACHED_MAX_JOBS
+from .pulse import Pulse
 from .repairer import REPAIR_EVERY, Repairer
 from .series import OpenSeries
 from .settings import Environment, Settings
@@ -94,7 +95,8 @@ class Services:
         self.outages = outages = OutageMonitor(patience, clock)
         self.consumer = consumer = Consumer(database, registry, listeners, clock)
         self.ended = ended = EndedJobs(environment.new_wakeup())
-        self._listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
+        self.listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
+        self._pulse = pulse = Pulse(settings, clock, database, parts.schedules)
         self.reporter = reporter = OutcomeReporter(settings.name, listeners, in_flight)
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
@@ -113,23 +115,23 @@ class Services:
             settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup
         )
         self.claimer = Claimer(
-            settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish
+            settings, environment, database, consumer, intake, slots, settler, outages, listener, pulse, self._finish
         )
 
         restart = restart or partial(self.stop, "restart")
         cancel = Controls(database, registry, consumer.repairs.follow_up).cancel
         self.controls = Steering(
-            database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel
+            database, pulse, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(database, in_flight)
+        self.chores = Maintenance(database, in_flight, pulse, clock)
         self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
         # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can
         # wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
-        repairer = Repairer(consumer.repairs, clock, wakeup.set)
+        repairer = Repairer(consumer.repairs, pulse, clock, wakeup.set)
         held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
         self.vanished = VanishedWorkers(settings.name, database, clock, held_up)
         # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
@@ -159,7 +161,10 @@ class Services:
         return self.has_started
 
     def _fire_schedules(self) -> float:
-        return self.scheduler.try_to_run(self.stopping) + self._random() * SCHEDULE_JITTER
+        overview = self._pulse.overview
+        return (
+            self.scheduler.try_to_run(self.stopping, overview and overview.schedules) + self._random() * SCHEDULE_JITTER
+        )
 
     def register(self) -> None:
         self.heartbeat.attempt("register", self._row.register)
@@ -179,10 +184,11 @@ class Services:
                 entering(library.claiming() for library in self._parts.registry.libraries),
             ):
                 yield
+            self.listener.stop_idling()  # its row stays until its last job has ended
             with contextlib.suppress(*DATABASE_ERRORS):
                 self.consumer.writer.return_lost_claims()
         finally:
-            self._listener.close()
+            self.listener.close()
             self.emit(WorkerStopping, reason=self.reason or "error")
 
     def stop(self, reason: str | None) -> None:

@@ -7,14 +7,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from .._consumer.finding.finder import Finder
-from .._database.controls import CANCEL, RESTART, TERMINATE, list_controls, paused_queues
+from .._database.controls import CANCEL, RESTART, TERMINATE, paused_queues
 from .._database.queue_database import QueueDatabase
 from .._lifecycle.revoking import revocation_keys
 from .._workflows.nesting import Stop, stopped_batches
 from ..errors import LockTimeout
 from .in_flight import InFlight
+from .pulse import Pulse
 
 __all__ = ["STEER_EVERY", "Steering"]
 
@@ -33,6 +35,7 @@ class Steering:
     """
 
     _database: QueueDatabase
+    _pulse: Pulse
     _finder: Finder
     _in_flight: InFlight
     _restart: Callable[[], object]
@@ -48,7 +51,7 @@ class Steering:
         """
         database = self._database
         tables = self._database.tables
-        controls = database.read(lambda connection: list_controls(connection, tables))
+        controls = self._pulse.read()
         paused = paused_queues(controls)
         if self._finder.pause(paused):
             self._wake()
@@ -63,7 +66,8 @@ class Steering:
         # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
         jobs = self._in_flight.running()
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}
-        stopped = database.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else {}
+        find_stopped = partial(stopped_batches, tables=tables, ids=batches)
+        stopped = database.read(find_stopped, autocommit=True) if batches else {}
         for held in jobs:
             held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held)
         return STEER_EVERY / 2 if self._has_children() else None  # a cancellation kills an isolated job within a second

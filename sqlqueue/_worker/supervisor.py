@@ -16,6 +16,7 @@ from sqlalchemy import Engine
 
 from .._database import database_of
 from .._database.connections.connecting import check_copying
+from .._database.connections.quota import ConnectionQuota, Urgency, within_quota
 from .._execution.event_loop import HandlerLoop
 from .._execution.loop_pools import use_separate_pools
 from .._jobs.delivery import Delivery
@@ -77,14 +78,17 @@ class Supervisor:
         environment = Environment(new_wakeup=SocketWakeup)
         services = Services(settings, parts, environment, make_host=make_host, patience=patience, restart=self._restart)
         self.services = services
-        self._claiming = self._thread("claim", self._claim)
-        self._settling = self._thread("settle", self._settle)
-        self._renewing = self._thread("renew", partial(self._repeat, services.renewer.step))
+        self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.has_connection)
+        self._claiming = self._service("claim", self._claim)
+        self._settling = self._service("settle", self._settle)
+        self._renewing = self._service("renew", partial(self._repeat, services.renewer.step), Urgency.RENEWAL)
+        beat = partial(self._repeat, services.heartbeat.step, then=services.deregister)
+        fire = partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)
         self._periodic = [
-            self._thread("steer", partial(self._repeat, services.steering.step)),
-            self._thread("heartbeat", partial(self._repeat, services.heartbeat.step, then=services.deregister)),
-            self._thread("maintain", partial(self._repeat, services.maintenance.step)),
-            self._thread("schedule", partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)),
+            self._service("steer", partial(self._repeat, services.steering.step), Urgency.SHORT),
+            self._service("heartbeat", beat, Urgency.SHORT),
+            self._service("maintain", partial(self._repeat, services.maintenance.step)),
+            self._service("schedule", fire),
         ]
         self._running = [
             self._thread(f"slot-{number + 1}", partial(self._serve_slot, number))
@@ -202,6 +206,19 @@ class Supervisor:
             self._main.wake()
 
         return threading.Thread(target=work, name=f"sqlqueue-{name}", daemon=True)
+
+    def _service(
+        self, name: str, run: Callable[[], object], urgency: Urgency = Urgency.MAY_WAIT_FOR_LOCKS
+    ) -> threading.Thread:
+        """
+        A thread whose transactions count towards the worker's quota of connections.
+        """
+
+        def work() -> None:
+            within_quota.set(partial(self._quota.taking, urgency))
+            run()
+
+        return self._thread(name, work)
 
     def _claim(self) -> None:
         services = self.services

@@ -87,7 +87,7 @@ class VanishedWorkers:
         before = self._seen
         self._seen = {}
         began = self._clock()
-        overdue = database.read(partial(overdue_workers, tables=database.tables))
+        overdue = database.read(partial(overdue_workers, tables=database.tables), autocommit=True)
         if any(name == self._name for name, _ in overdue):  # nobody can write a heartbeat while a backup blocks writes
             return SUSPECT_POLL_SECONDS
         now = self._clock()

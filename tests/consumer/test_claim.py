@@ -166,7 +166,7 @@ def test_the_next_due_time_is_known(queue: Queue, observer: Engine) -> None:
     due_in = consumer_of(queue).source.due_in(("default",))
     assert due_in is not None
     assert 590 < due_in <= 600
-    soonest = consumer_of(queue).finder.soonest(("default",))
+    soonest, _ = consumer_of(queue).finder.timers(("default",))
     assert soonest is not None
     assert 590 < soonest <= 600
     put(observer, queue)

@@ -336,7 +336,7 @@ def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, 
     claim(queue, 10, best_effort=True)
     urgent = put(observer, queue, priority=9)
     assert claim(queue, 10, best_effort=True) == []
-    back_in = consumer_of(queue).finder.soonest(QUEUES)
+    _, back_in = consumer_of(queue).finder.timers(QUEUES)
     assert back_in is not None
     assert 0 < back_in <= 0.5
     clock.now += back_in

@@ -99,7 +99,7 @@ def test_a_backlog_is_not_forgotten(queue, observer, monkeypatch):
 
 def test_the_worker_comes_back_for_a_delayed_job(queue, observer, poller):
     poller.poll()
-    assert consumer_of(queue).finder.soonest(poller.queues) <= 2
+    assert consumer_of(queue).finder.timers(poller.queues)[0] <= 2
 
 
 def test_whoever_needs_a_certain_answer_searches_everything(queue, observer, poller):

@@ -48,6 +48,7 @@ from sqlqueue._database import (
     READS,
     ErrorKind,
     Listener,
+    Subscriber,
     after,
     before,
     consumer_engine,
@@ -62,7 +63,7 @@ from sqlqueue._database import (
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import forks, silence, transactions, watching
+from sqlqueue._database.connections import forks, quota, silence, transactions, watching
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -88,6 +89,7 @@ from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import context_of, run_of
 from sqlqueue._jobs.delivery import Limit
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
+from sqlqueue._jobs.news import News
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status, Suspended
 from sqlqueue._jobs.registry import Registry
@@ -131,7 +133,9 @@ from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
 from sqlqueue._worker.periodic import Periodic, Task
 from sqlqueue._worker.policy import claiming as claim_policy
+from sqlqueue._worker.policy import fleet as fleet_policy
 from sqlqueue._worker.policy import leases as lease_policy
+from sqlqueue._worker.policy import polling as poll_policy
 from sqlqueue._worker.policy import settling as settle_policy
 from sqlqueue._worker.policy import shutdown as shutdown_policy
 from sqlqueue._worker.services import Services
@@ -199,6 +203,7 @@ __all__ = [
     "Limit",
     "Listener",
     "Listeners",
+    "News",
     "Outcome",
     "OutcomeWriter",
     "Pace",
@@ -264,6 +269,7 @@ __all__ = [
     "faults",
     "find_limits",
     "finder",
+    "fleet_policy",
     "forks",
     "from_json",
     "group_member",
@@ -301,9 +307,11 @@ __all__ = [
     "pacing",
     "parsing",
     "parts_of",
+    "poll_policy",
     "pools",
     "process_group",
     "quarantine_of",
+    "quota",
     "read_pause",
     "register_worker",
     "registry_of",
@@ -523,7 +531,7 @@ def scheduler_of(queue):
 def listen(queue: Queue, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
     """Open what hears of new jobs, as an idle worker does."""
     engine = own_database(queue).engine
-    return database_of(engine.dialect).listen(engine, tables_of(queue), queues, wakeup)
+    return database_of(engine.dialect).listen(engine, tables_of(queue), Subscriber("listener", tuple(queues)), wakeup)
 
 
 def on_pool_wait(pool: Any, action: Callable[[float], object], *, then_wait: bool = False) -> None:

@@ -88,7 +88,7 @@ def test_a_job_does_not_start_while_a_duplicate_of_it_is_pushed(
         assert job.push(caller, 2) == Pushed(held.id, created=False)
         assert list(claimed(queue)) == strangers
         if hold == "restarting":
-            assert consumer_of(queue).finder.soonest(()) <= 0.1, "another look would come too late"
+            assert consumer_of(queue).finder.timers(())[1] <= 0.1, "another look would come too late"
         after = jobs_in(observer, queue)[held.id]
         assert after | {"available_at": None} == before | {"available_at": None}
         caller.commit()

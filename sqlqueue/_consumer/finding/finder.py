@@ -92,11 +92,13 @@ class Finder:
         if known is not None and not may_search:
             lanes = known.promising()
             known.come_back(pause)  # or jobs in other lanes would not be found before the next poll
-        elif known is not None and not known.is_outdated and (pause or known.age < MAX_LANE_AGE):
+        elif known is not None and not (known.is_outdated or request.is_poll) and (pause or known.age < MAX_LANE_AGE):
             lanes = known.due()
-        if not lanes and may_search and not database_of(self._database.engine.dialect).locks_rows:
-            # On SQLite a transaction that writes locks out everybody else, so open one only if a job is due.
-            known = self._database.read(partial(self._search_lanes, queues=queues))
+        locks_rows = database_of(self._database.engine.dialect).locks_rows
+        # On SQLite a transaction that writes locks out everybody else, so open one only if a job is due.
+        if not lanes and may_search and (request.is_poll or not locks_rows):
+            search = partial(self._search_lanes, queues=queues, may_probe=request.best_effort and locks_rows)
+            known = self._database.read(search, autocommit=True)
             lanes = known.due()
             may_search = False
         lanes = self.open(lanes)
@@ -168,12 +170,12 @@ class Finder:
         """
         return self.open(self._database.read(partial(self._search_lanes, queues=tuple(queues))).lanes)
 
-    def soonest(self, queues: Sequence[str]) -> float | None:
+    def timers(self, queues: Sequence[str]) -> tuple[float | None, float | None]:
         """
-        Seconds until the next job may be claimed, as far as the last search knows.
+        Seconds until the next job is due as far as the last search knows, and until a claim should be tried again.
         """
         known = self._known.get(tuple(queues))
-        return None if known is None else known.soonest()
+        return (None, None) if known is None else known.timers()
 
     # --- events
 

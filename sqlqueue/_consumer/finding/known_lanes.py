@@ -102,14 +102,13 @@ class KnownLanes:
             starts[lane] = min(starts.get(lane, since), in_utc(due))
         return starts
 
-    def soonest(self) -> float | None:
+    def timers(self) -> tuple[float | None, float | None]:
         """
-        Seconds until there is a reason to claim again, as far as that is known. Negative if it is overdue.
+        Seconds until the next known job is due, and until the time that `come_back` has set. Negative if overdue.
         """
-        waits = [lane.due_in - self.age for lane in self.lanes if lane.due_in > 0]
-        if self._back_at is not None:  # also if it has passed: the claim that set it may have taken longer
-            waits.append(self._back_at - self.clock())
-        return min(waits, default=None)
+        due_in = min((lane.due_in - self.age for lane in self.lanes if lane.due_in > 0), default=None)
+        # Also if it has passed: the claim that set it may have taken longer.
+        return due_in, None if self._back_at is None else self._back_at - self.clock()
 
     def come_back(self, pause: float) -> None:
         """

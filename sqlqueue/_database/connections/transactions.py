@@ -4,6 +4,7 @@ The queue's own connections, and short transactions on them.
 
 from __future__ import annotations
 
+import math
 import random
 import time
 from collections.abc import Callable, Iterator
@@ -19,7 +20,8 @@ from ..._patches.pools import ShrinkingPool
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from ..dialects.urls import database_of, has_server
 from .forks import OwnEngine
-from .silence import PendingIO, SilenceWatch
+from .quota import within_quota
+from .silence import SESSION, PendingIO, SilenceWatch
 from .watching import watch_own
 
 __all__ = ["TRIES", "Run", "Transactions"]
@@ -70,6 +72,9 @@ class Transactions:
     def read(self, operation: Callable[[sa.Connection], T], *, autocommit: bool = False) -> T:
         """
         Run a function in a transaction that only reads.
+
+        Args:
+            autocommit: it needs neither settings nor a snapshot of its own, so BEGIN and COMMIT may be left out.
         """
         return self.write(operation, reads=True, autocommit=autocommit)
 
@@ -96,15 +101,17 @@ class Transactions:
         for left in reversed(range(tries)):
             committing = False
             connection = None
-            began = time.monotonic()
+            began = math.inf
             try:
-                with self.deadline(), self._in_autocommit() if autocommit else self._own.get().connect() as connection:
-                    if reads:
-                        connection.execution_options(**{READS: True})
-                    with connection.begin():  # a conflict may first show at the COMMIT
-                        committing = autocommit
-                        result = operation(connection)
-                        committing = True
+                with within_quota.get()() if self._has_server else nullcontext(), self.deadline():
+                    began = time.monotonic()
+                    with self._in_autocommit(reads) if autocommit else self._own.get().connect() as connection:
+                        if reads:
+                            connection.execution_options(**{READS: True})
+                        with connection.begin():  # a conflict may first show at the COMMIT
+                            committing = autocommit
+                            result = operation(connection)
+                            committing = True
                 return result
             except DBAPIError as error:
                 kind = kind_of(error)
@@ -125,7 +132,7 @@ class Transactions:
         raise AssertionError("unreachable")
 
     @contextmanager
-    def _in_autocommit(self) -> Iterator[sa.Connection]:
+    def _in_autocommit(self, reads: bool) -> Iterator[sa.Connection]:
         """
         Yield a connection in autocommit mode.
 
@@ -135,7 +142,10 @@ class Transactions:
         pool = engine.pool
         if not isinstance(pool, KeepingPool) or pool.is_observed():
             with engine.connect() as connection:
-                database_of(engine.dialect).use_autocommit(connection)
+                # A proxy may send a read outside a transaction to a replica.
+                may_be_proxied = SESSION in connection.info and connection.info[SESSION] is None
+                if not (reads and may_be_proxied):
+                    database_of(engine.dialect).use_autocommit(connection)
                 yield connection
             return
         generation = pool.generation

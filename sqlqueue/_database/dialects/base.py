@@ -9,15 +9,16 @@ from __future__ import annotations
 import inspect
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
+from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
+from ..._jobs.news import News
 from ...errors import NotTransactional
 from ..expressions import json_rows, on_conflict, rows_as_json
 from ..schema import Query, Tables, built_for
@@ -34,6 +35,7 @@ __all__ = [
     "FairShare",
     "Listener",
     "ListenerLost",
+    "Subscriber",
     "Untranslatable",
     "commits_each_statement",
     "current_password",
@@ -126,6 +128,16 @@ class CannotListen(Exception):
     """
 
 
+class Subscriber(NamedTuple):
+    """
+    The worker for which a listener listens.
+    """
+
+    name: str
+    queues: Sequence[str]
+    """All queues if none is named."""
+
+
 class Listener(Protocol):
     """
     Listens for new jobs. For one thread.
@@ -139,9 +151,9 @@ class Listener(Protocol):
         None where this is not needed.
         """
 
-    def wait(self, timeout: float) -> bool:
+    def wait(self, timeout: float, known: News = News.NONE) -> News:
         """
-        Wait until there may be a new job, or until the wakeup socket can be read. Returns whether there may be one.
+        Wait for news that is more urgent than `known`, or until the wakeup socket can be read. Returns what was heard.
 
         Raises:
             ListenerLost: nothing more will be heard.
@@ -149,7 +161,7 @@ class Listener(Protocol):
 
     def announced(self) -> list[tuple[str, int]]:
         """
-        The lanes (queue, priority) that notifications have named since the last call.
+        The lanes (queue, priority) that notifications have named since the last call, unless for another worker.
         """
 
     def close(self) -> None:
@@ -241,7 +253,7 @@ class Database(ABC):
         connection.execution_options(**{AUTOCOMMIT: True})
 
     def listen(
-        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+        self, engine: Engine, tables: Tables, worker: Subscriber, wakeup: socket.socket, force: bool = False
     ) -> Listener | None:
         """
         Open a listener for new jobs. Returns None if the database has nothing like that.

@@ -2,6 +2,10 @@
 How a push on PostgreSQL wakes workers of other processes: NOTIFY and LISTEN.
 
 To notify costs a transaction a quarter of its speed. So a push does it only while a worker is marked as asleep.
+
+All listening workers get each notification. Its text is `queue priority worker`, and only that worker claims at once.
+The priority is `*` if it is not known. A notification of a queue alone is for the worker whose turn it is to poll.
+Releases before 0.6 send `queue priority` or `queue`, and take any other text that begins with a queue for a wakeup.
 """
 
 from __future__ import annotations
@@ -15,39 +19,69 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 import sqlalchemy as sa
+from sqlalchemy.dialects.postgresql import aggregate_order_by
 from sqlalchemy.engine import Engine
 
-from ..expressions import after
+from ..._jobs.news import News
+from ..expressions import after, now
+from ..heartbeats import OVERDUE
 from ..schema import Tables
-from .base import ListenerLost
+from .base import ListenerLost, Subscriber
 
-__all__ = ["HEARTBEAT_VALID", "NotificationListener", "channel_of", "queue_list", "wake_row_of", "wake_sleepers"]
+__all__ = [
+    "HEARTBEAT_VALID",
+    "NotificationListener",
+    "channel_of",
+    "queue_list",
+    "wake_more",
+    "wake_row_of",
+    "wake_sleepers",
+]
 
 HEARTBEAT_VALID = 60
 """Seconds after its last heartbeat for which a worker that is marked as asleep is taken for alive."""
 LONGEST_CHANNEL = 63  # bytes
+WOKEN_BY_FULL_CLAIM = 2  # each of them does the same, so a thousand workers are awake after ten steps
+# Multiples of the golden ratio spread evenly over a range, also if a queue gets only every second or tenth id.
+GOLDEN_STEP = 40_503
+GOLDEN_RANGE = 65_536
 
 
 def wake_row_of(tables: Tables) -> sa.ColumnElement[Any]:
     """
     For RETURNING of an INSERT or UPDATE of a job: notifies `channel` at the commit, if a worker sleeps that watches the
-    job's queue.
+    job's queue. It names one of those, unless the job is delayed.
     """
-    lane = sa.func.concat(_QUEUE, _constant("' '"), sa.column("priority"))
-    return sa.case((_sleeper(tables), _notification(lane))).label("woken")
+    named = _words(_QUEUE, sa.column("priority"), _chosen(tables, sa.column("id", sa.BigInteger())))
+    text = sa.case((sa.column("available_at") > now(), _QUEUE), else_=named)
+    return sa.case((_has_sleeper(tables), _notification(text))).label("woken")
 
 
-def wake_sleepers(tables: Tables) -> sa.ScalarSelect[int]:
+def wake_sleepers(tables: Tables, *, names_one: bool = True) -> sa.ScalarSelect[int]:
     """
     Notifies `channel` at the commit of each queue in the array `queues` that a sleeping worker watches.
     """
-    queues = sa.bindparam("queues", type_=sa.ARRAY(sa.Text()))
-    pushed = sa.select(sa.func.unnest(queues).label(_QUEUE.name)).subquery("pushed")
-    return sa.select(sa.func.count(_notification(_QUEUE))).select_from(pushed).where(_sleeper(tables)).scalar_subquery()
+    text = _words(_QUEUE, _UNKNOWN, _chosen(tables, _microseconds())) if names_one else _QUEUE
+    notifications = sa.select(sa.func.count(_notification(text))).select_from(_listed_queues())
+    return notifications.where(_has_sleeper(tables)).scalar_subquery()
+
+
+def wake_more(tables: Tables) -> sa.ScalarSelect[int]:
+    """
+    `wake_sleepers` that names several workers for each queue, but not the one in the parameter `worker`.
+    """
+    is_another = tables.workers.c.id != sa.bindparam("worker")
+    steps = sa.func.generate_series(_constant("1"), _constant(f"{WOKEN_BY_FULL_CLAIM}")).table_valued("step")
+    steps = steps.render_derived("steps")
+    chosen = _chosen(tables, _microseconds() + sa.column("step", sa.Integer()), is_another)
+    notifications = sa.select(sa.func.count(_notification(_words(_QUEUE, _UNKNOWN, chosen))))
+    each_step = _listed_queues().join(steps, sa.true())
+    return notifications.select_from(each_step).where(_has_sleeper(tables, is_another)).scalar_subquery()
 
 
 _QUEUE: sa.ColumnClause[str] = sa.column("queue", sa.Text())
 """The column of the enclosing statement. SQLAlchemy cannot correlate a subquery to the table of an INSERT."""
+_UNKNOWN: sa.ColumnClause[str] = sa.literal_column("'*'")
 
 
 def _notification(what: sa.ColumnElement[str]) -> sa.ColumnElement[Any]:
@@ -55,12 +89,48 @@ def _notification(what: sa.ColumnElement[str]) -> sa.ColumnElement[Any]:
     return sa.cast(sa.func.pg_notify(sa.bindparam("channel", type_=sa.Text()), sa.cast(what, sa.Text())), sa.Text())
 
 
-def _sleeper(tables: Tables) -> sa.Exists:
+def _words(*words: sa.ColumnElement[Any]) -> sa.ColumnElement[str]:
+    """
+    The words with spaces between them. A NULL is left out.
+    """
+    return sa.func.concat_ws(_constant("' '"), *words)
+
+
+def _listed_queues() -> sa.Subquery:
+    queues = sa.bindparam("queues", type_=sa.ARRAY(sa.Text()))
+    return sa.select(sa.func.unnest(queues).label(_QUEUE.name)).subquery("pushed")
+
+
+def _has_sleeper(tables: Tables, *conditions: sa.ColumnElement[bool]) -> sa.Exists:
+    return sa.exists().where(_sleeps(tables, HEARTBEAT_VALID), *conditions)
+
+
+def _chosen(tables: Tables, number: sa.ColumnElement[int], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[str]:
+    """
+    The name of one sleeping worker, or NULL if all have missed a heartbeat. Consecutive numbers choose each as often.
+    """
     workers = tables.workers.c
-    alive = workers.heartbeat > after(_constant(f"{-HEARTBEAT_VALID * 1_000_000}"))
+    all_names = sa.func.array_agg(aggregate_order_by(workers.id, workers.id)).label("names")
+    names = sa.select(all_names).where(_sleeps(tables, OVERDUE), *conditions).subquery("sleepers").c.names
+    whole = _constant(f"{GOLDEN_RANGE}")
+    fraction = sa.func.mod(sa.func.mod(number, whole) * _constant(f"{GOLDEN_STEP}"), whole)
+    index = sa.func.div(fraction * sa.func.cardinality(names), whole) + _constant("1")
+    return sa.select(names[sa.cast(index, sa.Integer())]).scalar_subquery()
+
+
+def _sleeps(tables: Tables, valid_for: float) -> sa.ColumnElement[bool]:
+    """
+    Whether a worker sleeps, watches the queue, and has written a heartbeat within so many seconds.
+    """
+    workers = tables.workers.c
+    alive = workers.heartbeat > after(_constant(f"{-valid_for * 1_000_000:.0f}"))
     comma = _constant("','")
     named = sa.func.strpos(workers.queues, sa.func.concat(comma, _QUEUE, comma)) > _constant("0")
-    return sa.exists().where(workers.asleep, alive, sa.or_(workers.queues == comma, named))
+    return sa.and_(workers.asleep, alive, sa.or_(workers.queues == comma, named))
+
+
+def _microseconds() -> sa.ColumnElement[int]:
+    return sa.cast(sa.extract("microseconds", now()), sa.BigInteger())
 
 
 def _constant(sql: str) -> sa.ColumnElement[Any]:
@@ -90,20 +160,21 @@ def channel_of(connection: sa.Connection, tables: Tables) -> str:
 
 class NotificationListener:
     """
-    Listens to notifications. Each names a queue, or a queue and a priority.
+    Listens to the notifications for one worker's queues.
     """
 
     def __init__(
         self,
         engine: Engine,
         tables: Tables,
-        queues: Iterable[str],
+        worker: Subscriber,
         wakeup: socket.socket,
         set_up: Callable[[sa.Connection], None],
     ) -> None:
-        self._queues = frozenset(queues)
+        self._name = worker.name
+        self._queues = frozenset(worker.queues)
         self._wakeup = wakeup
-        self._heard = False
+        self._heard = News.NONE
         self._lanes: set[tuple[str, int]] = set()
         self._selector = selectors.DefaultSelector()
         self._selector.register(wakeup, selectors.EVENT_READ)
@@ -125,15 +196,15 @@ class NotificationListener:
             self.close()
             raise
 
-    def wait(self, timeout: float) -> bool:
+    def wait(self, timeout: float, known: News = News.NONE) -> News:
         until = time.monotonic() + timeout
-        while not self._heard:
+        while self._heard <= known:
             ready = [key.fileobj for key, _ in self._selector.select(max(until - time.monotonic(), 0.0))]
             if not ready or self._wakeup in ready:
                 break
             self._read()
         heard = self._heard
-        self._heard = False
+        self._heard = News.NONE
         return heard
 
     def _read(self) -> None:
@@ -147,12 +218,15 @@ class NotificationListener:
             raise ListenerLost(str(error)) from error
 
     def _hear(self, text: str) -> None:
-        queue, *lane = text.split(" ")
+        queue, _, rest = text.partition(" ")
         if self._queues and queue not in self._queues:
             return
-        self._heard = True
+        priority, _, worker = rest.partition(" ")
+        if worker and worker != self._name:
+            self._heard = max(self._heard, News.FOR_ANOTHER)
+            return
+        self._heard = max(self._heard, News.FOR_US if worker else News.FOR_ANY)
         with contextlib.suppress(ValueError):  # anybody may send anything here. To hear of the queue is enough.
-            (priority,) = lane
             self._lanes.add((queue, int(priority)))
 
     def announced(self) -> list[tuple[str, int]]:

@@ -35,6 +35,7 @@ from .base import (
     Database,
     FairShare,
     Listener,
+    Subscriber,
     driver_connection,
     find_lanes_by_recursion,
     table_name,
@@ -125,10 +126,10 @@ class PostgreSQL(Database):
             connection.execution_options(isolation_level="AUTOCOMMIT")
 
     def listen(
-        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+        self, engine: Engine, tables: Tables, worker: Subscriber, wakeup: socket.socket, force: bool = False
     ) -> Listener | None:
         return NotificationListener(
-            engine, tables, queues, wakeup, lambda connection: _set_up_listener(connection, force)
+            engine, tables, worker, wakeup, lambda connection: _set_up_listener(connection, force)
         )
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:

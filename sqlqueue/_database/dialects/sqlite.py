@@ -9,7 +9,7 @@ import selectors
 import socket
 import sqlite3
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 from weakref import WeakSet
@@ -20,6 +20,7 @@ from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 from sqlalchemy.ext.compiler import compiles
 
+from ..._jobs.news import News
 from ...errors import NotTransactional
 from ..expressions import JsonRows, after, before, now, render_as
 from ..schema import Query, Tables
@@ -29,6 +30,7 @@ from .base import (
     Database,
     FairShare,
     Listener,
+    Subscriber,
     driver_connection,
     find_lanes_by_recursion,
     in_groups,
@@ -87,7 +89,7 @@ class SQLite(Database):
             connection.exec_driver_sql("BEGIN")
 
     def listen(
-        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False
+        self, engine: Engine, tables: Tables, worker: Subscriber, wakeup: socket.socket, force: bool = False
     ) -> Listener | None:
         with engine.connect().execution_options(**{READS: True}) as connection:
             file = next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main")
@@ -291,7 +293,13 @@ class FileListener:
         self._seen = self._stat_files()
         self._repeat_at: list[float] = []
 
-    def wait(self, timeout: float) -> bool:
+    def wait(self, timeout: float, known: News = News.NONE) -> News:
+        if known >= News.FOR_ANY:  # the worker polls in its next turn anyway
+            self._selector.select(timeout)
+            return News.NONE
+        return News.FOR_ANY if self._await_change(timeout) else News.NONE
+
+    def _await_change(self, timeout: float) -> bool:
         until = time.monotonic() + timeout
         while (found := self._stat_files()) == self._seen:
             now = time.monotonic()

@@ -2,7 +2,7 @@
 When a worker claims, and how many jobs.
 
 How many (`_wanted`): one for each free slot, and as many more as it can start in `PREFETCH_SECONDS`.
-When (`observe`): that depends on how the last claim went, which is its `Mode`.
+When (`observe`): that depends on how the last claim went, which is its `Mode`. `polling.py` has the intervals.
 
 A worker gets jobs in one other way: a settlement may lease the successors of its jobs. See `settling.may_hand_over`.
 """
@@ -14,6 +14,10 @@ import sys
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
+
+from ..._jobs.news import News
+from .fleet import ALONE, Place
+from .polling import MIN_POLL, PollPolicy
 
 __all__ = [
     "ERROR_PAUSE",
@@ -27,8 +31,9 @@ __all__ = [
     "Mode",
     "ReturnWaiting",
     "Stop",
-    "StopListening",
+    "StopIdling",
     "WaitToClaim",
+    "WakeOthers",
 ]
 
 REACHED_MAX_JOBS = "max jobs"
@@ -43,16 +48,11 @@ MIN_SAMPLES = 6
 # Prefetching skips jobs that may not wait, so a claim goes without it at this interval, in seconds.
 PLAIN_CLAIM_EVERY = 1.0
 
-MIN_POLL = 0.02  # seconds from the last job to the next poll
-POLL_GROWTH = 0.025  # later intervals, as a fraction of the time without a job
-NOTIFIED_POLL_GROWTH = 0.5  # the same while pushes notify
-MAX_NOTIFIED_POLL = 3.0
-NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
 WAKEUP_DELAY_GROWTH = 0.05  # the pause after a wakeup that found nothing, as a fraction of the time without a job
 MAX_WAKEUP_DELAY = 0.05
-BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
-LOST_RACES = 10  # this many empty searches after announced claims mean that other workers take the announced jobs
+BUSY_AFTER = 0.25  # seconds without an empty claim after which a worker does not count as idle
 ERROR_PAUSE = 0.5
+MIN_TIMER = 0.001  # seconds, so that a job that is due but locked causes no busy loop
 # The longest sleep without and with free slots, for changes that send no wakeup.
 RECHECK_BUSY = 0.1
 RECHECK_FREE = 1.0
@@ -95,8 +95,10 @@ class Load(NamedTuple):
     may_return_jobs: bool = False
     """Some jobs that count towards `max_jobs` have not started yet."""
     memory: float = 0.0
-    is_listening: bool = False
-    """Every push wakes this worker."""
+    is_idle: bool = False
+    """It is registered as idle: pushes may notify it, and other idle workers count on its turns."""
+    place: Place = ALONE
+    """Its place among those. It is alone unless it is idle."""
 
 
 class Found(NamedTuple):
@@ -111,13 +113,14 @@ class Found(NamedTuple):
     all_may_wait: bool = True
     was_announced: bool = False
     """The search for lanes was left out."""
-    missed_announced: bool = False
-    """The announced lane had no job."""
     may_have_more: bool = False
     """Claim again at once, whatever was found."""
     due_in: float | None = None
     """Seconds until the next known job is due."""
+    retry_in: float | None = None
+    """Seconds until a search that was put off may run, or a locked key is tried again."""
     is_listening: bool = False
+    """Pushes notify this worker or another one of its fleet."""
     poll_max: float = math.inf
     """The longest interval on this database, if pushes do not notify."""
     jitter: float = 0.5
@@ -132,8 +135,8 @@ class ClaimJobs:
     prefetch: int
     announced: bool = False
     """Try the lane that a notification has named, before a search."""
-    must_search: bool = True
-    """Search if that lane has no job. Its job may have a key, which a claim of announced jobs passes over."""
+    is_poll: bool = False
+    """It will probably find nothing, so it should search before it opens a transaction."""
 
 
 @dataclass(slots=True)
@@ -142,6 +145,8 @@ class WaitToClaim:
     wake_at: int = -1
     """Or until `busy` has dropped to this number. Never if it is negative."""
     for_pushes: bool = False
+    known: News = News.NONE
+    """Only more urgent news ends the wait."""
 
 
 @dataclass(slots=True)
@@ -154,9 +159,19 @@ class ReturnWaiting:
 
 
 @dataclass(slots=True)
-class StopListening:
+class StopIdling:
     """
-    Stop listening, so that pushes do not pay for notifications to a worker that claims all the time anyway.
+    Register as busy.
+
+    Then pushes do not pay for notifications to a worker that claims all the time anyway, and no job waits for the turn
+    of a worker that is full.
+    """
+
+
+@dataclass(slots=True)
+class WakeOthers:
+    """
+    Wake more idle workers. A push has named only one, and there may be more jobs than that one could take.
     """
 
 
@@ -165,7 +180,7 @@ class Stop:
     reason: str
 
 
-Action: TypeAlias = ClaimJobs | WaitToClaim | ReturnWaiting | StopListening | Stop
+Action: TypeAlias = ClaimJobs | WaitToClaim | ReturnWaiting | StopIdling | WakeOthers | Stop
 
 
 class ClaimPolicy:
@@ -184,22 +199,23 @@ class ClaimPolicy:
         self._concurrency = concurrency
         self._max_time = math.inf if max_time is None else max_time
         self._max_memory = math.inf if max_memory is None else max_memory
-        self._poll_max = poll_max
+        self._polls = PollPolicy(poll_max)
         self._average: float | None = None
         """The moving average of a job's duration, in seconds."""
         self._window = concurrency + MIN_SAMPLES
         self._sampled = Load()
         self._began: float | None = None
         self._last_found = 0.0
-        self._next_poll = self._not_before = -math.inf
-        """When to claim without a wakeup, and how early with one."""
+        self._claim_at = -math.inf
+        """When to claim, whoever's turn it is."""
+        self._not_before = -math.inf
+        """How early a wakeup or a poll may bring the next claim."""
         self._prefetch_until = -math.inf
         self._could_wait = 0
         """How many jobs have come since the last one that may not wait."""
         self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
-        self._searched_at = -math.inf
-        self._lost_races = 0
         self._was_woken = False
+        self._wakes_others = False
         self._is_gated = False
         """Most jobs of the last claim have an order key or a limit."""
 
@@ -213,25 +229,41 @@ class ClaimPolicy:
             # The estimate was wrong. Start over from one at which nothing is prefetched.
             self._average = 2 * self._concurrency * PREFETCH_SECONDS
             return ReturnWaiting()
-        listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
-        if now >= listen_until:
-            self.observe_wakeup()  # the interval was chosen for a worker that is notified
-            return StopListening()
+        polls = self._polls
+        if load.place is not polls.place:
+            polls.move(max(now, self._not_before), load.place)
 
         prefetch = self._prefetch(now)
         # A gated job counts until it is settled: a claim would only park its successor.
         busy = load.busy + (load.unwritten if self._is_gated else 0)
         free, wanted = self._wanted(busy, prefetch, load)
         is_saturated = self.mode is Mode.SATURATED
-        if wanted and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
+        idle_until = self._idle_until(is_full=is_saturated or not wanted) if load.is_idle else math.inf
+        if now >= idle_until:
+            self.observe_wakeup()  # the interval was chosen for a worker that is notified
+            return StopIdling()
+        if self._wakes_others:
+            self._wakes_others = False
+            return WakeOthers()
+
+        claim_at = min(self._claim_at, polls.next_at) if wanted else math.inf
+        if now >= claim_at or (wanted and is_saturated and (prefetch or not busy)):
             # After a full claim there may be more urgent jobs than the announced ones.
             announced = not is_saturated and now < self._search_by
-            must_search = self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL
-            return ClaimJobs(free, wanted - free, announced, must_search)
+            return ClaimJobs(free, wanted - free, announced, is_poll=not is_saturated and now < self._claim_at)
         recheck_at = now + (RECHECK_FREE if free else RECHECK_BUSY)
-        poll_at = self._next_poll if wanted else math.inf
-        until = min(recheck_at, load.start_by, listen_until, poll_at)
-        return WaitToClaim(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
+        until = min(recheck_at, load.start_by, idle_until, claim_at)
+        return WaitToClaim(until, self._wake_at(free, prefetch), wanted > 0 and not is_saturated, polls.news)
+
+    def _idle_until(self, *, is_full: bool) -> float:
+        """
+        When a worker that is registered as idle has to register as busy, unless a claim is empty before.
+        """
+        if self._polls.place.size == 1:
+            return self._busy_since + BUSY_AFTER
+        # In a fleet, no empty claim may mean that it has not had a turn.
+        is_busy = is_full or self._last_found >= self._busy_since + BUSY_AFTER
+        return -math.inf if is_busy else math.inf
 
     def _wanted(self, busy: int, prefetch: int, load: Load) -> tuple[int, int]:
         """
@@ -261,15 +293,17 @@ class ClaimPolicy:
         return 0 if self.mode is Mode.SATURATED else -1  # more slots only matter if there are more jobs
 
     def observe(self, now: float, claim: ClaimJobs, found: Found) -> None:
+        polls = self._polls
+        polls.restart()
+        if polls.place.size > 1 and now - self._last_found > 2 * MIN_POLL:  # alone, it would have had an empty poll
+            self._busy_since = math.inf
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
         if found.was_announced:
             # Such claims skip other lanes and jobs with keys, so they do not postpone the next poll.
-            self._search_by = min(self._search_by, now + MIN_POLL)
+            self._search_by = polls.poll_at(min(self._search_by, now + MIN_POLL))
         else:
             self._search_by = math.inf
-            self._searched_at = now
-            self._lost_races = 0 if found.jobs else self._lost_races + found.missed_announced
         # In a large claim, a few jobs wait long for the GIL.
         self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES
         if found.jobs:
@@ -280,41 +314,63 @@ class ClaimPolicy:
             may_prefetch = found.all_may_wait and self._could_wait >= found.round
             self._prefetch_until = now + PLAIN_CLAIM_EVERY if may_prefetch else -math.inf
 
+        self._claim_at = math.inf
         if found.jobs >= claim.free + claim.prefetch:
+            self._wakes_others = found.is_listening and self.mode is not Mode.SATURATED
             self.mode = Mode.SATURATED
             # Slots that become free meanwhile share the next claim.
-            delay = interval = min(found.took, MAX_WAKEUP_DELAY)
-        elif found.jobs:
-            self.mode = Mode.POLLING
-            delay = 0.0
-            interval = self._interval(0.0, found)
+            delay = min(found.took, MAX_WAKEUP_DELAY)
+            self._claim_at = now + delay
         else:
-            self.mode = Mode.IDLE
+            self.mode = Mode.POLLING if found.jobs else Mode.IDLE
             silence = now - self._last_found
             delay = min(silence * WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY) if self._was_woken else 0.0
-            # Once every push notifies, frequent polls find nothing, and a notification would have to wait for them.
-            interval = self._interval(max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF)), found)
+            self._plan_poll(now, silence, found)
         self._not_before = now + delay
         self._was_woken = False
-        self._next_poll = now if found.may_have_more else min(now + interval, self._search_by)
+        if found.may_have_more:
+            self._claim_at = now
+
+    def _plan_poll(self, now: float, silence: float, found: Found) -> None:
+        polls = self._polls
+        if found.is_listening:
+            listening_for = now - self._listening_since
+            polls.back_off_notified(now, silence, jitter=found.jitter, listening_for=listening_for)
+        else:
+            polls.back_off(now, silence, jitter=found.jitter, poll_max=found.poll_max)
+        if found.due_in is not None:
+            polls.poll_at(now + max(found.due_in, MIN_TIMER))
+        if found.retry_in is not None:
+            self._claim_at = now + max(found.retry_in, MIN_TIMER)
 
     def observe_error(self, now: float) -> None:
         self.mode = Mode.BACKING_OFF
-        self._next_poll = self._not_before = now + ERROR_PAUSE
+        self._polls.restart()
+        self._not_before = now + ERROR_PAUSE
+        self._claim_at = self._not_before
 
     def observe_wakeup(self) -> None:
         """
-        A push, a settlement or a free slot may have made another claim worthwhile.
+        A push, a settlement or a free slot may have made another claim of this worker worthwhile.
         """
-        self._next_poll = min(self._next_poll, self._not_before)
+        self._claim_at = min(self._claim_at, self._not_before)
         self._was_woken = True
+
+    def observe_news(self, now: float, news: News) -> None:
+        """
+        The worker has heard this while it slept.
+        """
+        if news is News.FOR_US or (news is News.FOR_ANY and self._polls.place.size == 1):
+            self.observe_wakeup()
+        elif news:
+            self._polls.hear(max(now, self._not_before), news)
 
     def observe_unparked(self) -> None:
         """
         Jobs were woken for permits that come in a moment. Only a search finds them.
         """
         if self.mode is not Mode.BACKING_OFF:
-            self._next_poll = -math.inf
+            self._claim_at = -math.inf
             self._search_by = -math.inf
 
     def _update_average(self, load: Load) -> None:
@@ -324,15 +380,6 @@ class ClaimPolicy:
             mean = (load.run_seconds - before.run_seconds) / runs
             weight = 1 - (1 - 1 / self._window) ** runs
             self._average = mean if self._average is None else self._average + (mean - self._average) * weight
-
-    def _interval(self, silence: float, found: Found) -> float:
-        """
-        Seconds until the next poll. They grow with the time without a job, but end when the next known job is due.
-        """
-        growth = NOTIFIED_POLL_GROWTH if found.is_listening else POLL_GROWTH
-        longest = MAX_NOTIFIED_POLL if found.is_listening else found.poll_max
-        interval = max(silence * growth, MIN_POLL) * (0.75 + found.jitter / 2)
-        return min(interval, self._poll_max or longest, math.inf if found.due_in is None else max(found.due_in, 0.001))
 
     def _reached_limit(self, seconds: float, load: Load) -> str | None:
         if seconds >= self._max_time:

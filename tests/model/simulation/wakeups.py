@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from tests.model.simulation.scheduler import Scheduler
-from tests.support.internals import Listener, SocketWakeup
+from tests.support.internals import Listener, News, SocketWakeup
 
 
 class VirtualWakeup(SocketWakeup):
@@ -53,20 +53,20 @@ class _VirtualListener:
         self._real = real
         self._seen = notifications.commits
 
-    def wait(self, timeout: float) -> bool:
+    def wait(self, timeout: float, known: News = News.NONE) -> News:
         notifications, scheduler = self._notifications, self._notifications.scheduler
         wakeup, until = scheduler.current.process.claim_wakeup, scheduler.now + timeout
         while True:
             scheduler.wait(lambda: wakeup.is_set or notifications.commits > self._seen, until)
-            if notifications.commits > self._seen and self._has_heard():
-                return True
+            if notifications.commits > self._seen and (news := self._hear()) > known:
+                return news
             if wakeup.is_set or scheduler.now >= until:
-                return False
+                return News.NONE
 
-    def _has_heard(self) -> bool:
+    def _hear(self) -> News:
         self._seen = self._notifications.commits
         if self.connection is None:  # SQLite's file has changed
-            return True
+            return News.FOR_ANY
         # PostgreSQL sends the notifications of all earlier commits before it answers.
         self.connection.connection.dbapi_connection.execute("SELECT 1")
         return self._real.wait(0)

@@ -1,0 +1,103 @@
+"""
+When a worker that has emptied its queues looks for jobs again, unless something wakes it.
+
+It has the same reasons in a fleet as alone: an interval has passed, a known job is due, or there is news. But in a
+fleet it waits for its turn, so that all workers together poll about as often as one.
+"""
+
+from __future__ import annotations
+
+import math
+
+from ..._jobs.news import News
+from .fleet import ALONE, LONGEST_ROUND, Place
+
+__all__ = ["MIN_POLL", "PollPolicy"]
+
+MIN_POLL = 0.02  # seconds from the last job to the next poll, and the length of a turn in a fleet
+POLL_GROWTH = 0.025  # later intervals, as a fraction of the time without a job
+NOTIFIED_POLL_GROWTH = 0.5  # the same while pushes notify
+MAX_NOTIFIED_POLL = 3.0
+NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
+NAMED_HEAD_START = 0.1  # seconds for which a job is left to the worker that a notification has named
+
+
+class PollPolicy:
+    """
+    Keeps the time of the next poll. Call `restart` after each claim, and then report the reasons for another.
+
+    Args:
+        poll_max: the longest interval, if the user has chosen one.
+    """
+
+    def __init__(self, poll_max: float | None) -> None:
+        self.next_at = math.inf
+        self.news = News.NONE
+        """The most urgent news since the last claim. Less urgent news cannot bring the poll forward."""
+        self.place = ALONE
+        self._poll_max = poll_max
+        self._turn = min(MIN_POLL, poll_max or MIN_POLL)
+
+    def restart(self) -> None:
+        self.next_at = math.inf
+        self.news = News.NONE
+
+    def poll_at(self, wanted: float) -> float:
+        """
+        Poll at this time, or in this worker's first turn after it. Returns when that is.
+        """
+        at = self.place.earliest_poll(wanted, self._turn) if wanted < math.inf else wanted
+        self.next_at = min(self.next_at, at)
+        return at
+
+    def back_off(self, now: float, silence: float, *, jitter: float, poll_max: float) -> None:
+        """
+        Poll after an interval that grows with the `silence`, the seconds without a job. Pushes do not notify.
+
+        Args:
+            poll_max: the longest interval on this database.
+        """
+        longest = self._poll_max or poll_max
+        size = self.place.size
+        if size > 1:
+            # A worker of a fleet finds only its share of the jobs, so its silence makes its intervals longer already.
+            longest = max(longest, min(longest * size, LONGEST_ROUND))
+            longest = max(longest - self.place.round_seconds(self._turn), self._turn)  # it also waits for its turn
+        self.poll_at(now + min(_interval(silence * POLL_GROWTH, jitter), longest))
+
+    def back_off_notified(self, now: float, silence: float, *, jitter: float, listening_for: float) -> None:
+        """
+        `back_off` while pushes notify. These polls find the pushes that began before the worker has started to listen.
+        """
+        longest = self._poll_max or MAX_NOTIFIED_POLL
+        is_alone = self.place.size == 1
+        if silence:  # frequent polls would find nothing, and a notification would have to wait for them
+            silence = max(silence, min(listening_for, NOTIFIED_BACKOFF)) if is_alone else listening_for
+        interval = _interval(silence * NOTIFIED_POLL_GROWTH, jitter)
+        if is_alone or interval < longest:
+            self.poll_at(now + min(interval, longest))
+        else:
+            self.next_at = min(self.next_at, self.place.next_turn(now, longest))
+
+    def hear(self, now: float, news: News) -> None:
+        """
+        Poll for a job that this worker was not named for.
+        """
+        self.news = max(self.news, news)
+        if news is News.FOR_ANY:
+            self.poll_at(now)
+        else:  # the named worker almost always takes the job, so the turns are as long as they may be
+            self.next_at = min(self.next_at, self.place.earliest_poll(now + NAMED_HEAD_START))
+
+    def move(self, now: float, place: Place) -> None:
+        """
+        Take another place in the fleet. The poll that was planned for the old one may be far away.
+        """
+        has_moved = (place.rank, place.size) != (self.place.rank, self.place.size)
+        self.place = place
+        if has_moved:
+            self.next_at = min(self.next_at, place.earliest_poll(now))
+
+
+def _interval(seconds: float, jitter: float) -> float:
+    return max(seconds, MIN_POLL) * (0.75 + jitter / 2)
