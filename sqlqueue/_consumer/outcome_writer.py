@@ -15,19 +15,21 @@ from sqlalchemy.exc import DBAPIError
 from .._database import MAX_IDS_PER_STATEMENT, ErrorKind, kind_of
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
+from .._driver.settle import complete_one
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition, needs_row
 from .._telemetry.event_bus import Listeners
 from .._waiting.gate import gated
+from .._waiting.gates import rivals_of
 from .._waiting.locked_keys import LockedKeys
 from .claims import Claim
 from .finding.finder import Finder
 from .lanes import Lane
 from .repairs import Repairs
 from .requests import ClaimRequest
-from .series import complete_member, has_rivals
+from .series import has_rivals
 from .settlements import Results, Settlement, settle
 
 __all__ = ["OutcomeWriter"]
@@ -88,22 +90,26 @@ class OutcomeWriter:
             results.add(found)
         return results
 
-    def has_shortcut(self, member: Delivery) -> bool:
-        return member.batch is None and not needs_row(self._registry, member)
+    def has_shortcut(self, job: Delivery) -> bool:
+        return job.batch is None and not needs_row(self._registry, job)
 
-    def complete_member(self, member: Delivery) -> bool:
+    def complete_alone(self, job: Delivery) -> bool:
         """
-        A shortcut of `settle` for a done job whose series continues: one statement, in autocommit mode.
+        A shortcut of `settle` for a done job that hands nothing on: one statement, in autocommit mode.
 
-        Returns False if the caller has to fall back to `settle`.
+        That is a job that no other waits for, or one whose series continues. Returns False if the caller has to fall
+        back to `settle`: the job is locked, is not ours any more, or its series has rivals.
         """
-        lease = (member.id, member.token)
+        lease = (job.id, job.token)
         tables = self._database.tables
-        note = partial(self._maybe_applied.setdefault, lease)
+
+        def complete(connection: sa.Connection) -> bool:
+            unless, values = ([], {}) if job.lead is None else rivals_of(connection, tables, job)
+            return complete_one(connection, tables, job, unless, values)
+
         try:
-            is_done = self._database.write(
-                lambda connection: complete_member(connection, tables, member), maybe_applied=note, autocommit=True
-            )
+            note = partial(self._maybe_applied.setdefault, lease)
+            is_done = self._database.write(complete, maybe_applied=note, autocommit=True)
         except DBAPIError as error:
             if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
                 raise

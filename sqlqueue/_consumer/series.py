@@ -17,7 +17,6 @@ import sqlalchemy as sa
 from .._database import database_of
 from .._database.schema import Tables
 from .._driver.claim import undo_lease
-from .._driver.settle import complete_one
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._waiting.gates import rivals_of
@@ -27,7 +26,7 @@ from .lanes import Lane
 from .requests import ClaimRequest
 from .screening import Candidate
 
-__all__ = ["complete_member", "has_rivals", "lease_followers"]
+__all__ = ["has_rivals", "lease_followers"]
 
 MAX_FOLLOWERS = 24
 
@@ -84,15 +83,6 @@ def _next_in_line(transition: Transition, request: ClaimRequest, lead: Delivery)
     rows = transition.admission.followers(lead, count)
     quick = rows[: request.series_length([lead.name, *(row.name for row in rows)]) - 1]
     return [row.id for row in takewhile(fits, quick)]
-
-
-def complete_member(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:
-    """
-    Delete a done job with one statement, unless it is locked, is not ours any more, or has rivals. Returns whether it
-    was deleted.
-    """
-    unless, values = rivals_of(connection, tables, member)
-    return complete_one(connection, tables, member, unless, values)
 
 
 def has_rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:

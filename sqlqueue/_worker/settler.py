@@ -174,8 +174,8 @@ class Settler:
         settlements: list[Settlement] = []
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
-            if keyed and len(group) == 1 and self._complete_member(keyed[0]):
-                results.settled.add(keyed[0].delivery.id)
+            if len(group) == 1 and self._complete_alone(group[0]):
+                results.settled.add(group[0].delivery.id)
             elif settlements := self._settlements(group):
                 with self._outages.asking("settle"):
                     results = self._write(settlements, is_last_try=is_last_try)
@@ -197,16 +197,19 @@ class Settler:
         self._note(settlements, results, has_keys=bool(keyed))
         return [held for held in group if held.delivery.id in results.blocked]
 
-    def _complete_member(self, held: HeldJob) -> bool:
+    def _complete_alone(self, held: HeldJob) -> bool:
         """
-        Try the shortcut for a job whose series continues. If something is in its way, the series ends.
+        Try the shortcut for a single done job. If something is in its way, its series ends.
         """
         writer = self._consumer.writer
-        if not (self._series.may_continue(held) and held.outcome == DONE and writer.has_shortcut(held.delivery)):
+        job = held.delivery
+        is_member = job.lead is not None
+        hands_nothing_on = self._series.may_continue(held) if is_member else not job.is_gated
+        if not (hands_nothing_on and held.outcome == DONE and writer.has_shortcut(job)):
             return False
         with self._outages.asking("settle"):
-            is_done = writer.complete_member(held.delivery)
-        if not is_done:
+            is_done = writer.complete_alone(job)
+        if is_member and not is_done:
             self._return(self._series.cut_short(held))
         return is_done
 

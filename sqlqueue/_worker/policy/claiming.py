@@ -333,7 +333,9 @@ class ClaimPolicy:
 
     def _plan_poll(self, now: float, silence: float, found: Found) -> None:
         polls = self._polls
-        if found.is_listening:
+        if found.jobs:
+            polls.poll_soon(now, jitter=found.jitter)
+        elif found.is_listening:
             listening_for = now - self._listening_since
             polls.back_off_notified(now, silence, jitter=found.jitter, listening_for=listening_for)
         else:

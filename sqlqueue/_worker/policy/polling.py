@@ -50,6 +50,12 @@ class PollPolicy:
         self.next_at = min(self.next_at, at)
         return at
 
+    def poll_soon(self, now: float, *, jitter: float) -> None:
+        """
+        Poll after a claim that has found jobs. More may follow, and a due job hides the due times behind it.
+        """
+        self.poll_at(now + min(_interval(0.0, jitter), self._poll_max or math.inf))
+
     def back_off(self, now: float, silence: float, *, jitter: float, poll_max: float) -> None:
         """
         Poll after an interval that grows with the `silence`, the seconds without a job. Pushes do not notify.
@@ -71,8 +77,8 @@ class PollPolicy:
         """
         longest = self._poll_max or MAX_NOTIFIED_POLL
         is_alone = self.place.size == 1
-        if silence:  # frequent polls would find nothing, and a notification would have to wait for them
-            silence = max(silence, min(listening_for, NOTIFIED_BACKOFF)) if is_alone else listening_for
+        # Frequent polls would find nothing, and a notification would have to wait for them.
+        silence = max(silence, min(listening_for, NOTIFIED_BACKOFF)) if is_alone else listening_for
         interval = _interval(silence * NOTIFIED_POLL_GROWTH, jitter)
         if is_alone or interval < longest:
             self.poll_at(now + min(interval, longest))
