@@ -106,10 +106,8 @@ class Contestant:
         self.folder = Path(tempfile.mkdtemp(prefix="sqlqueue-bench-"))
         self.log = (self.folder / "log").open("w+")
         python = sys.executable if entry.environment is None else str(python_of(entry.environment))
-        if entry.environment is not None:
-            url = url.replace("postgresql+psycopg://", "postgresql://")
         self.process = subprocess.Popen(
-            [python, "-m", f"benchmarks.contestants.{entry.module}", url, json.dumps(entry.settings | settings)],
+            [python, "-m", f"benchmarks.contestants.{entry.module}", self.own_url(url), json.dumps(entry.settings | settings)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self.log,
@@ -119,6 +117,10 @@ class Contestant:
         )
         self.run = self.folder
         self.runs = 0
+
+    def own_url(self, url: str) -> str:
+        """The URL as this contestant takes it: the peers do not know SQLAlchemy's driver names."""
+        return url if self.entry.environment is None else url.replace("postgresql+psycopg://", "postgresql://")
 
     def ask(self, method: str, *arguments: Any) -> Any:
         self.send(method, *arguments)

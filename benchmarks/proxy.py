@@ -21,7 +21,7 @@ class CountingProxy:
 
     def __init__(self, url: str, delay: float = 0.0) -> None:
         self._server = server = sa.make_url(url)
-        self._delay = delay
+        self._delay = FORK.Value("d", delay, lock=False)
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=512)
         self._trips, self._connections, self._most = (FORK.Value("l", 0, lock=False) for _ in range(3))
         self.url = server.set(host="127.0.0.1", port=self._listener.getsockname()[1]).render_as_string(hide_password=False)
@@ -36,6 +36,21 @@ class CountingProxy:
     @property
     def most_connections(self) -> int:
         return self._most.value
+
+    @property
+    def delay(self) -> float:
+        """Can be changed at any time, also for open connections."""
+        return self._delay.value
+
+    @delay.setter
+    def delay(self, seconds: float) -> None:
+        self._delay.value = seconds
+
+    def take_most_connections(self) -> int:
+        """Returns `most_connections`, and restarts it at the current number."""
+        most = self._most.value
+        self._most.value = self._connections.value
+        return most
 
     def close(self) -> None:
         self._process.kill()
@@ -57,8 +72,8 @@ class CountingProxy:
                     is_request = source is from_client and is_answered
                     is_answered = source is from_server
                     self._trips.value += is_request
-                    if is_request and self._delay:
-                        await asyncio.sleep(self._delay)
+                    if is_request and self.delay:
+                        await asyncio.sleep(self.delay)
                     target.write(data)
             finally:
                 target.close()

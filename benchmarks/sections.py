@@ -53,6 +53,12 @@ def parse_arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     return asked
 
 
+class Count(int):
+    """
+    A value that is shown without decimals.
+    """
+
+
 class Medians:
     """
     A table whose cells collect a value in each round.
@@ -66,6 +72,10 @@ class Medians:
     def extra_table(self, title: str) -> Medians:
         """A table below this one, for figures that need other columns."""
         return self._extra_tables.setdefault(title, Medians())
+
+    def add_row(self, row: str) -> None:
+        """Fixes the position of a row before it has values."""
+        self.cells.setdefault(row, {})
 
     def add(self, row: str, column: str, value: float, part: str = "") -> None:
         """The parts of a cell are shown with slashes between them, in the order of their first values."""
@@ -87,20 +97,22 @@ class Medians:
             for row, cells in self.cells.items()
         ]
         extras = [extra.as_markdown(name) for name, extra in self._extra_tables.items()]
-        return "\n\n".join([table([title, *columns], rows), *extras])
+        return "\n\n".join(filter(None, [table([title, *columns], rows), *extras]))
 
 
 def short(value: float) -> str:
+    if isinstance(value, Count):
+        return f"{value:,}"
     return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
 @contextmanager
-def medians(name: str, asked: argparse.Namespace) -> Iterator[Medians]:
+def medians(name: str, asked: argparse.Namespace, *, statistic: str = "Medians") -> Iterator[Medians]:
     """Prints the table of `benchmarks.<name>` at the end, and publishes it if asked."""
     found, code = Medians(), commit()
     yield found
     products = ", ".join(f"{product} {version}" for product, version in found.products.items())
-    origin = f"Medians of {asked.rounds} rounds. {products}, commit {code}, {time.strftime('%Y-%m-%d')}, {hardware()}."
+    origin = f"{statistic} of {asked.rounds} rounds. {products}, commit {code}, {time.strftime('%Y-%m-%d')}, {hardware()}."
     text = f"{found.as_markdown()}\n\n{fill(origin, 140)}\n`{shlex.join(['python', '-m', f'benchmarks.{name}', *sys.argv[1:]])}`"
     print(f"\n{text}")
     if asked.publish:

@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from .. import trickle
 from ..mix import RATE
 from ..stamps import Stamps
 
@@ -89,6 +90,30 @@ class Contestant:
     def group_pusher(self) -> Iterator[Callable[[range], object]]:
         """A function that pushes and commits jobs of that kind with these numbers. They take turns at so many `keys`."""
         raise NotImplementedError
+
+    def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:
+        """Connect to this URL, and run jobs that sleep for `trickle.DURATION` after their stamp, `trickle.SLOTS` at once."""
+        raise NotImplementedError
+
+    def count_workers(self) -> int:
+        """How many workers have started."""
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def trickle_pusher(self, kind: str) -> Iterator[Callable[[int], float]]:
+        """A function that pushes and commits one job of this kind with this number. It returns the time just before the commit."""
+        raise NotImplementedError
+
+    def push_trickle(self, kind: str, first: int, timetable: list[float]) -> list[float]:
+        """Push a job at each of these times. Returns the times from which their waits count."""
+        due_times = []
+        with self.trickle_pusher(kind) as push:
+            for number, moment in enumerate(timetable, first):
+                time.sleep(max(moment - time.time(), 0))
+                began = time.time()
+                committed = push(number)
+                due_times.append(began + trickle.DELAY if kind == "delayed" else committed)
+        return due_times
 
     def push_sustained(self, stamp: Callable[[int], None]) -> None:
         """Push `rate` jobs a second in so many `commits` until SIGTERM, and stamp each after its commit."""

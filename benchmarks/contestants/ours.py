@@ -5,6 +5,7 @@ sqlqueue: `push` and `push_many` in the caller's transaction, `Worker` with its 
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import mmap
 import struct
 import time
@@ -18,6 +19,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Queue, Worker, batch
 from sqlqueue.middleware import RateLimited
 
+from .. import trickle
 from ..mix import SLOTS, sleeping
 from .base import LIMIT, Contestant, seconds_of, serve
 from .orders import BUSINESS, place_orders
@@ -44,6 +46,24 @@ def clear_tables(engine: sa.Engine, *tables: sa.Table) -> None:
     if engine.dialect.name == "sqlite":
         with engine.connect() as connection:
             connection.exec_driver_sql("PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+def define_fleet_jobs(queue: Queue, stamp: Callable[[int], None]) -> dict[str, Any]:
+    def plain(number: int) -> None:
+        stamp(number)
+        time.sleep(trickle.DURATION)
+
+    def transactional(session: Session, number: int) -> None:
+        plain(number)
+        session.execute(ORDER, {"note": "an order"})
+
+    def long(number: int, gate: str) -> None:
+        """Runs until the benchmark unlocks the file `gate`."""
+        stamp(number)
+        with open(gate) as file:
+            fcntl.flock(file, fcntl.LOCK_SH)
+
+    return {handler.__name__: queue.job(name=handler.__name__)(handler) for handler in (plain, transactional, long)}
 
 
 class Ours(Contestant):
@@ -180,6 +200,37 @@ class Ours(Contestant):
                     batch(bound).push(connection) if kind == "batched" else self.queue.push_many(connection, bound)
 
         yield push
+
+    def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:
+        queue = Queue(url)
+        define_fleet_jobs(queue, stamp)
+        Worker(queue, concurrency=trickle.SLOTS).run()
+
+    def count_workers(self) -> int:
+        return len(Queue(self.url).workers())
+
+    @contextlib.contextmanager
+    def trickle_pusher(self, kind: str) -> Iterator[Callable[[int], float]]:
+        engine = engine_for(self.url)
+        engine.connect().close()
+        job = define_fleet_jobs(Queue(), self.stamp)["transactional" if kind == "transactional" else "plain"]
+
+        def push(number: int) -> float:
+            key = f"key-{number}"
+            options = {"unique": {"unique": key}, "ordered": {"ordered_by": key}, "delayed": {"delay": trickle.DELAY}}
+            with engine.begin() as connection:
+                job.options(**options.get(kind, {})).push(connection, number)
+                return time.time()
+
+        yield push
+
+    def push_burst(self, first: int, count: int, gate: str) -> float:
+        """Push long jobs in one transaction. Returns the time just before the commit."""
+        queue = Queue()
+        job = define_fleet_jobs(queue, self.stamp)["long"]
+        with engine_for(self.url).begin() as connection:
+            queue.push_many(connection, [job.bind(number, gate) for number in range(first, first + count)])
+            return time.time()
 
     def work_chunked(self, stamp: Callable[[int], None]) -> None:
         queue = Queue(self.url)

@@ -14,6 +14,7 @@ import psycopg
 from oban import Oban, worker
 from oban.schema import install
 
+from .. import trickle
 from ..mix import SLOTS, duration
 from .base import serve
 from .orders import place_orders_async
@@ -31,6 +32,13 @@ class Noop:
         stamps[0](job.args["number"])
         if self.mixed:
             await asyncio.sleep(duration(job.args["number"]))
+
+
+@worker(queue="default")
+class Nap:
+    async def process(self, job: Any) -> None:
+        stamps[0](job.args["number"])
+        await asyncio.sleep(trickle.DURATION)
 
 
 class ObanPeer(PsycopgPeer):
@@ -96,17 +104,43 @@ class ObanPeer(PsycopgPeer):
 
     def work(self, stamp: Callable[[int], None], mixed: bool = False) -> None:
         Noop.mixed = mixed
+        self.run_worker(stamp, self.url, SLOTS if mixed else LIMIT)
+
+    def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:
+        self.run_worker(stamp, url, trickle.SLOTS)
+
+    def run_worker(self, stamp: Callable[[int], None], url: str, limit: int) -> None:
         stamps.append(stamp)
 
         async def run() -> None:
-            pool = await Oban.create_pool(self.url)
+            pool = await Oban.create_pool(url)
             stop = asyncio.Event()
             await until_sigterm(stop.set)
-            async with Oban(pool=pool, queues={"default": SLOTS if mixed else LIMIT}):
+            async with Oban(pool=pool, queues={"default": limit}):
                 await stop.wait()
             await pool.close()
 
         run_fast(run())
+
+    def count_workers(self) -> int:
+        return int(self.execute("SELECT count(*) FROM oban_producers"))
+
+    @contextlib.contextmanager
+    def trickle_pusher(self, kind: str) -> Iterator[Callable[[int], float]]:
+        loop = asyncio.new_event_loop()
+        options = {"plain": {}, "delayed": {"scheduled_in": trickle.DELAY}}[kind]
+
+        async def connect() -> tuple[Oban, Any]:
+            return Oban(pool=await Oban.create_pool(self.url)), await psycopg.AsyncConnection.connect(self.url)
+
+        oban, connection = loop.run_until_complete(connect())
+
+        async def push(number: int) -> float:
+            async with connection.transaction():
+                await oban.enqueue(Nap.new({"number": number}, **options), conn=connection)
+                return time.time()
+
+        yield lambda number: loop.run_until_complete(push(number))
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from datetime import timedelta
 from functools import cache
 from typing import Any
 
@@ -16,6 +17,7 @@ from pgqueuer import PgQueuer
 from pgqueuer.db import AsyncpgDriver
 from pgqueuer.queries import Queries
 
+from .. import trickle
 from ..mix import SLOTS, duration
 from .base import LIMIT, serve
 from .orders import place_orders_async
@@ -118,6 +120,42 @@ class Pgqueuer(PostgreSQLPeer):
             await worker.run(**limits)
 
         run_fast(run())
+
+    def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:
+        async def run() -> None:
+            worker = PgQueuer(AsyncpgDriver(await asyncpg.connect(url)))
+
+            @worker.entrypoint("nap")
+            async def nap(job: Any) -> None:
+                stamp(int(job.payload))
+                await asyncio.sleep(trickle.DURATION)
+
+            await until_sigterm(worker.shutdown.set)
+            await worker.run(batch_size=trickle.SLOTS // 2, max_concurrent_tasks=trickle.SLOTS)
+
+        run_fast(run())
+
+    def count_workers(self) -> int:
+        """pgqueuer has no table of workers, but each has one connection."""
+        others = "datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
+        return int(self.execute(f"SELECT count(*) FROM pg_stat_activity WHERE {others}"))
+
+    @contextlib.contextmanager
+    def trickle_pusher(self, kind: str) -> Iterator[Callable[[int], float]]:
+        self.execute("SELECT 1")
+        queries = Queries(AsyncpgDriver(self._connection))
+
+        async def push(number: int) -> float:
+            options = {
+                "plain": {},
+                "unique": {"dedupe_key": f"key-{number}"},
+                "delayed": {"execute_after": timedelta(seconds=trickle.DELAY)},
+            }
+            async with self._connection.transaction():
+                await queries.enqueue("nap", str(number).encode(), **options[kind])
+                return time.time()
+
+        yield lambda number: self._loop.run_until_complete(push(number))
 
 
 if __name__ == "__main__":

@@ -6,12 +6,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import procrastinate
 import psycopg
 
+from .. import trickle
 from ..mix import SLOTS, duration
 from .base import seconds_of, serve
 from .orders import place_orders
@@ -83,6 +85,37 @@ class Procrastinate(PsycopgPeer):
     def work(self, stamp: Callable[[int], None]) -> None:
         app, _ = self.app(procrastinate.PsycopgConnector(conninfo=self.url, min_size=CONCURRENCY + 2, max_size=CONCURRENCY + 2), stamp)
         app.run_worker(concurrency=SLOTS if self.mixed else CONCURRENCY, delete_jobs="always")
+
+    def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:
+        app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=url))
+
+        @app.task(name="nap")
+        async def nap(number: int) -> None:
+            stamp(number)
+            await asyncio.sleep(trickle.DURATION)
+
+        app.run_worker(concurrency=trickle.SLOTS)
+
+    def count_workers(self) -> int:
+        return int(self.execute("SELECT count(*) FROM procrastinate_workers"))
+
+    @contextlib.contextmanager
+    def trickle_pusher(self, kind: str) -> Iterator[Callable[[int], float]]:
+        with self.opened() as (app, _), psycopg.connect(self.url) as connection:
+
+            def push(number: int) -> float:
+                key = f"key-{number}"
+                options = {
+                    "plain": {},
+                    "unique": {"queueing_lock": key},
+                    "ordered": {"lock": key},
+                    "delayed": {"schedule_in": {"seconds": trickle.DELAY}},
+                }
+                with connection.transaction():
+                    app.configure_task("nap", connection=connection, **options[kind]).defer(number=number)
+                    return time.time()
+
+            yield push
 
 
 if __name__ == "__main__":
