@@ -17,6 +17,7 @@ from .._database import ErrorKind, first_line, is_failover, kind_of
 from .._database.controls import list_controls, paused_queues
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
+from .._database.schema import FAR
 from .._driver.claim import undo_lease
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import FollowUp, Transition
@@ -193,6 +194,17 @@ class JobSource:
             with suppress(DBAPIError):  # the jobs that were taken beside them have to run
                 self._database.write(partial(undo_lease, tables=self._tables, rows=others, committed_token=claim.token))
         return deliveries
+
+    def prepare_announced(self, connection: sa.Connection, request: ClaimRequest) -> None:
+        """
+        Send the statements of `claim_announced` so that they take no job.
+
+        On a new connection the first takes several times as long: the server has to load its catalogs and make a plan.
+        """
+        _, wanted = self._finder.announced(Lane("", 0), replace(request, limit=0))
+        for mark in (None, (FAR, 0)):
+            claim = Claim(self._transition(connection), request, self._clock)
+            claim.take_announced(Lane("", 0), replace(wanted, after=mark))
 
     def due_in(self, queues: Sequence[str]) -> float | None:
         """

@@ -65,22 +65,26 @@ class ChangeListener:
         watch = self._watch
         return watch is not None and watch.connection is not None
 
-    def start_idling(self, *, has_peers: bool) -> bool:
+    def start_idling(self, request: ClaimRequest, *, has_peers: bool) -> bool:
         """
         Register as idle, and try to start listening. Returns True only if this call has started to listen.
+
+        Args:
+            request: that of the claim that has just found nothing.
         """
-        has_started = self._start_listening()
+        has_started = self._start_listening(request)
         if not self.has_connection:
             self._register_in_pool(Idle.POLLING if has_peers else Idle.NO)
         return has_started
 
-    def _start_listening(self) -> bool:
+    def _start_listening(self, request: ClaimRequest) -> bool:
         if self.is_listening or self._clock() < self._retry_at or not isinstance(self.wakeup, SocketWakeup):
             return False
         try:
             with self._outages.asking("listen"), self._database.deadline():
                 if self._watch is None:
                     self._watch = self._open(self.wakeup)
+                    self._prepare_claims(request)
                 if self._watch is None:  # this setup only supports polling, so do not try again
                     self._retry_at = math.inf
                 self._register_as_notified(Idle.NOTIFIED)
@@ -103,6 +107,11 @@ class ChangeListener:
         worker = Subscriber(settings.name, settings.queues)
         with outside_the_pool():
             return database_of(engine.dialect).listen(engine, tables, worker, wakeup.socket, force)
+
+    def _prepare_claims(self, request: ClaimRequest) -> None:
+        if self._watch is not None and (connection := self._watch.connection) is not None:
+            with self._database.deadline(connection):
+                self._source.prepare_announced(connection, request)
 
     def stop_idling(self) -> None:
         """

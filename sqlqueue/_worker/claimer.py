@@ -160,7 +160,7 @@ class Claimer:
             return
         self._intake.start(deliveries)
         took = self._environment.clock() - began
-        has_begun_to_listen = not deliveries and listener.start_idling(has_peers=self._pulse.has_peers)
+        has_begun_to_listen = not deliveries and listener.start_idling(request, has_peers=self._pulse.has_peers)
         if listener.is_listening:
             self._last_queues = {job.queue for job in deliveries}
         due_in, retry_in = self._consumer.finder.timers(settings.queues)
