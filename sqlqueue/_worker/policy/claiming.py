@@ -241,6 +241,8 @@ class ClaimPolicy:
         idle_until = self._idle_until(is_full=is_saturated or not wanted) if load.is_idle else math.inf
         if now >= idle_until:
             self.observe_wakeup()  # the interval was chosen for a worker that is notified
+            if polls.place.size > 1:
+                self._average = None  # these jobs may be long, so leave the rest to the others until one has ended
             return StopIdling()
         if self._wakes_others:
             self._wakes_others = False
@@ -278,9 +280,9 @@ class ClaimPolicy:
 
     def _prefetch(self, now: float) -> int:
         """
-        How many jobs should wait in memory, so that no slot is ever idle.
+        How many jobs should wait in memory, so that no slot is ever idle. An idle worker of a fleet leaves them to others.
         """
-        if self._average is None or now >= self._prefetch_until:
+        if self._average is None or now >= self._prefetch_until or self._polls.place.size > 1:
             return 0
         size = int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6))
         return min(size, MAX_GATED_PREFETCH if self._is_gated else MAX_PREFETCHED)
