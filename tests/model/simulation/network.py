@@ -43,21 +43,39 @@ class Trap:
     is_applied: bool = True
 
 
+@dataclass
+class Effects:
+    """What a transaction may have done."""
+
+    changes_jobs: bool = False
+    changes_rows: bool = False
+    notifies: bool = False
+
+
 class Network:
     """
     Args:
         statement_time: how long a statement takes that reads the clock.
         committed: called after each COMMIT that may have changed jobs.
+        publish: called before that, and after every other COMMIT too.
     """
 
-    def __init__(self, scheduler: Scheduler, random: Random, statement_time: float, committed: Callable[[], object]) -> None:
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        random: Random,
+        statement_time: float,
+        committed: Callable[[], object],
+        publish: Callable[[Effects], object],
+    ) -> None:
         self.traps: list[Trap] = []
         self._scheduler = scheduler
         self._random = random
         self._statement_time = statement_time
         self._committed = committed
-        self._open: dict[Any, bool] = {}
-        """The connections that are in a transaction, and whether it may have changed jobs."""
+        self._publish = publish
+        self._open: dict[Any, Effects] = {}
+        """The connections that are in a transaction."""
 
     def attach(self, engine: sa.Engine) -> None:
         dialect = engine.dialect
@@ -94,7 +112,7 @@ class Network:
             if not self._gets_through(thread.process):
                 raise sa.exc.OperationalError(statement, None, _lost(connection.dialect))
             thread.transactions += driver not in self._open
-            self._open.setdefault(driver, False)
+            self._open.setdefault(driver, Effects())
             thread.holds_locks |= _locks(statement)
             scheduler.spend(self._statement_time if clock in statement else 0)
         if clock in statement:
@@ -103,9 +121,12 @@ class Network:
 
     def _after_statement(self, connection: sa.Connection, cursor: Any, statement: str, is_insert: bool) -> None:
         driver = connection.connection.dbapi_connection
-        # SQLite counts the rows of an INSERT with RETURNING as they are fetched.
-        if driver in self._open and _writes_jobs(statement) and (cursor.rowcount or is_insert):
-            self._open[driver] = True
+        if (effects := self._open.get(driver)) is not None:
+            # SQLite counts the rows of an INSERT with RETURNING as they are fetched.
+            has_rows = bool(cursor.rowcount or is_insert)
+            effects.changes_jobs |= has_rows and _writes_jobs(statement)
+            effects.changes_rows |= has_rows and _writes(statement)
+            effects.notifies |= "pg_notify" in statement
         if _commits_by_itself(connection.dialect, driver, statement):
             try:
                 self._commit(connection.dialect, driver, lambda driver: None, is_autocommit=True)
@@ -117,13 +138,16 @@ class Network:
         if thread is None or driver not in self._open:
             commit(connection)
             return
-        has_changes, thread.is_in_autocommit = self._open[driver], is_autocommit
+        effects = self._open[driver]
+        has_changes = effects.changes_jobs
+        thread.is_in_autocommit = is_autocommit
         trap = self._take_trap(thread) if has_changes else None
         if trap is None or trap.is_applied or is_autocommit:
             commit(connection)
         else:
             connection.rollback()
         self._end(connection)
+        self._publish(effects)
         if has_changes:
             self._committed()
         if trap is not None:
@@ -161,7 +185,7 @@ class Network:
 
 
 def _commits_by_itself(dialect: sa.Dialect, driver: Any, statement: str) -> bool:
-    """A claim on a notification, or the completion of a job within a series."""
+    """Whether the statement has run in autocommit. On SQLite that only matters if it changes jobs."""
     if dialect.name == "sqlite":
         return not driver.in_transaction and _writes_jobs(statement)
     return driver.autocommit if dialect.name == "postgresql" else driver.get_autocommit()
@@ -179,5 +203,9 @@ def _locks(statement: str) -> bool:
 
 
 @cache
+def _writes(statement: str) -> bool:
+    return re.search(r"\b(INSERT|(?<!FOR )UPDATE|DELETE)\b", statement) is not None
+
+
 def _writes_jobs(statement: str) -> bool:
-    return re.search(r"\b(INSERT|(?<!FOR )UPDATE|DELETE)\b", statement) is not None and "jobs" in statement
+    return _writes(statement) and "jobs" in statement

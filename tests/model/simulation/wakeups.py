@@ -4,9 +4,11 @@ How a claimer sleeps in virtual time, and how it hears of pushes.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from tests.model.simulation.network import Effects
 from tests.model.simulation.scheduler import Scheduler
 from tests.support.internals import Listener, News, SocketWakeup
 
@@ -31,11 +33,16 @@ class Notifications:
     def __init__(self, scheduler: Scheduler, database: str) -> None:
         self.are_sent = database in ("postgresql", "sqlite")
         self.commits = 0
-        """How many have changed jobs."""
+        """How many may have news for a listener."""
         self.scheduler = scheduler
         self._listeners: list[Listener] = []
 
-    def wrap(self, real: Listener) -> Listener:
+    def publish(self, effects: Effects) -> None:
+        self.commits += effects.notifies or effects.changes_jobs
+
+    def listen(self, listen: Callable[..., Listener], *arguments: Any) -> Listener:
+        """Replaces the dialect's function `listen`."""
+        real = listen(*arguments)
         self._listeners.append(real)
         return _VirtualListener(self, real)
 
@@ -56,12 +63,13 @@ class _VirtualListener:
     def wait(self, timeout: float, known: News = News.NONE) -> News:
         notifications, scheduler = self._notifications, self._notifications.scheduler
         wakeup, until = scheduler.current.process.claim_wakeup, scheduler.now + timeout
+        news = News.NONE
         while True:
             scheduler.wait(lambda: wakeup.is_set or notifications.commits > self._seen, until)
-            if notifications.commits > self._seen and (news := self._hear()) > known:
+            if notifications.commits > self._seen:
+                news = max(news, self._hear())
+            if news > known or wakeup.is_set or scheduler.now >= until:
                 return news
-            if wakeup.is_set or scheduler.now >= until:
-                return News.NONE
 
     def _hear(self) -> News:
         self._seen = self._notifications.commits

@@ -81,8 +81,8 @@ class World:
         statement_time = random.choice((0.0001, 0.0001, 0.0005, 0.0025))
         self.slack = self._latency + 20 * statement_time + 0.002
         """How much later than a worker the database may read its clock."""
-        self.network = Network(self.scheduler, Random(random.random()), statement_time, self._committed)
         self.notifications = Notifications(self.scheduler, tables.dialect.name)
+        self.network = Network(self.scheduler, Random(random.random()), statement_time, self._committed, self.notifications.publish)
         self._shop = Process("shop", self._latency)
         self._threads: list[Thread] = []
         self._numbers = count(1)
@@ -136,6 +136,7 @@ class World:
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
         patch.setattr("sqlqueue._patches.keeping.PING_AFTER_IDLE", 3600)  # real seconds
+        patch.setattr("sqlqueue._patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
         if self._locks_keys:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
@@ -148,7 +149,7 @@ class World:
         if self.notifications.are_sent:
             kind = type(database_of(self.tables.dialect))
             listen = kind.listen
-            patch.setattr(kind, "listen", lambda *arguments: self.notifications.wrap(listen(*arguments)))
+            patch.setattr(kind, "listen", lambda *arguments: self.notifications.listen(listen, *arguments))
 
     def _oldest_snapshot(self) -> tuple[int, int]:
         """Only pretended: what matters is that workers move keys into the journal, and out of it while jobs still run."""
@@ -184,7 +185,6 @@ class World:
         return any(worker.started_at < since and worker.is_healthy(since) for worker in self.serving())
 
     def _committed(self) -> None:
-        self.notifications.commits += 1
         self.check(commits.check_commit)
 
     def _audit(self) -> None:

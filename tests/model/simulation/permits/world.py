@@ -133,7 +133,6 @@ class PermitWorld(World):
     # --- the run
 
     def _committed(self, action: str | None = None) -> None:
-        self.notifications.commits += 1
         self.check(checks.check_commit, action)
 
     def _audit(self) -> None:

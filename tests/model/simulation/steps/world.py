@@ -58,7 +58,6 @@ class FlowWorld(World):
         return any(worker.has_had_trouble for worker in self.workers)
 
     def _committed(self, action: str | None = None) -> None:
-        self.notifications.commits += 1
         self.check(checks.check_commit, action)
 
     def _audit(self) -> None:
