@@ -61,7 +61,14 @@ class ChangeListener:
         self._retry_at = -math.inf if self._settings.notify and not self._settings.stop_when_empty else math.inf
 
     @property
-    def has_connection(self) -> bool:
+    def may_connect(self) -> bool:
+        """
+        Whether it has a connection outside the pool, or is going to try to open one.
+        """
+        return self._retry_at < math.inf
+
+    @property
+    def _has_connection(self) -> bool:
         watch = self._watch
         return watch is not None and watch.connection is not None
 
@@ -73,7 +80,7 @@ class ChangeListener:
             request: that of the claim that has just found nothing.
         """
         has_started = self._start_listening(request)
-        if not self.has_connection:
+        if not self._has_connection:
             self._register_in_pool(Idle.POLLING if has_peers else Idle.NO)
         return has_started
 
@@ -144,7 +151,7 @@ class ChangeListener:
             return
         self._outages.lacks_connections = False
         self._database.free_connections()
-        if self.has_connection:
+        if self._has_connection:
             self.stop_idling()
             self._lose(ConnectionError("its connection is needed for jobs"))
 

@@ -33,7 +33,6 @@ from .policy.claiming import (
     WaitToClaim,
     WakeOthers,
 )
-from .policy.fleet import ALONE
 from .pulse import Pulse
 from .settings import Environment, Settings
 from .settler import Settler
@@ -137,7 +136,7 @@ class Claimer:
             may_return_jobs=may_return_jobs,
             memory=0.0 if settings.max_memory is None else memory_in_use(),
             is_idle=self._listener.is_listening or idle is not Idle.NO,
-            place=ALONE if idle is Idle.NO else self._pulse.place(idle),
+            place=self._pulse.place(idle),
         )
 
     def _claim(self, began: float, claim: ClaimJobs, load: Load) -> None:

@@ -80,7 +80,7 @@ class Pulse:
 
     def place(self, idle: Idle) -> Place:
         overview = self.overview
-        return ALONE if overview is None else overview.places[idle]
+        return ALONE if overview is None else overview.places.get(idle, ALONE)
 
     def has_had_turn(self, since: float, now: float, length: float) -> bool:
         """

@@ -96,7 +96,7 @@ class Services:
         self.consumer = consumer = Consumer(database, registry, listeners, clock)
         self.ended = ended = EndedJobs(environment.new_wakeup())
         self.listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
-        self._pulse = pulse = Pulse(settings, clock, database, parts.schedules)
+        self.pulse = pulse = Pulse(settings, clock, database, parts.schedules)
         self.reporter = reporter = OutcomeReporter(settings.name, listeners, in_flight)
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
@@ -161,7 +161,7 @@ class Services:
         return self.has_started
 
     def _fire_schedules(self) -> float:
-        overview = self._pulse.overview
+        overview = self.pulse.overview
         return (
             self.scheduler.try_to_run(self.stopping, overview and overview.schedules) + self._random() * SCHEDULE_JITTER
         )

@@ -78,7 +78,7 @@ class Supervisor:
         environment = Environment(new_wakeup=SocketWakeup)
         services = Services(settings, parts, environment, make_host=make_host, patience=patience, restart=self._restart)
         self.services = services
-        self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.has_connection)
+        self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.may_connect)
         self._claiming = self._service("claim", self._claim)
         self._settling = self._service("settle", self._settle)
         self._renewing = self._service("renew", partial(self._repeat, services.renewer.step), Urgency.RENEWAL)

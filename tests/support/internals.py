@@ -22,7 +22,7 @@ from sqlqueue._admin import report_cache
 from sqlqueue._admin.pruning import prune_keys
 from sqlqueue._admin.reencryption import reencrypt
 from sqlqueue._admin.step_sweeps import StepSweeps
-from sqlqueue._admin.workers import register_worker
+from sqlqueue._admin.workers import Idle, register_worker
 from sqlqueue._arguments import serialization as _serialization
 from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
@@ -193,6 +193,7 @@ __all__ = [
     "HandlerRun",
     "HeldJob",
     "Host",
+    "Idle",
     "Instant",
     "JobSource",
     "KeyStore",

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import gc
 import os
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from itertools import pairwise
@@ -39,7 +40,7 @@ from tests.support.producers import job_ids
 from tests.support.rows import statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.waking import Runs, asleep, from_elsewhere, taking
-from tests.support.workers import PATIENCE, Gate, eventually, push, working
+from tests.support.workers import PATIENCE, Gate, eventually, held_at, push, working
 
 HOUR = 3600
 
@@ -123,25 +124,20 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 
 @pytest.mark.databases("postgresql")
-def test_a_worker_that_keeps_losing_announced_jobs_saves_searches_until_one_finds_a_job(runs, engine):
-    def announce(*, is_taken=False, **options):
-        with engine.begin() as connection:
-            runs.queue.push_named(connection, "note", {}, **options)
-            if is_taken:
-                connection.execute(sa.delete(tables_of(runs.queue).jobs))
-        worker.hear(PATIENCE)
-        worker.advance(0.0005)
+def test_the_first_announced_job_finds_its_statement_prepared(runs, engine):
+    def prepared():
+        connection = worker.services.listener._watch.connection
+        return connection.scalar(sa.text("SELECT count(*) FROM pg_prepared_statements WHERE statement LIKE '%SKIP' || ' LOCKED%'"))
 
     with asleep(runs.queue) as worker:
-        with statements_of(own_database(runs.queue).engine) as statements:
-            for _ in range(20):
-                announce(is_taken=True)
-        assert sum("WITH RECURSIVE lane" in statement for statement, _ in statements) == 10
-        announce(unique="one")
-        worker.advance(0.02)
-        assert runs.count == 1
-        announce(unique="two")
-        assert runs.count == 2
+        assert prepared() == 2
+        for _ in range(2):
+            from_elsewhere(engine, runs.queue)
+            runs.await_wakeups(worker)
+            from_elsewhere(engine, runs.queue, delay=HOUR)  # from now on the lane is known, and claims have a lower bound
+            worker.hear(PATIENCE)
+            worker.advance(0.1)
+        assert prepared() == 2
 
 
 @pytest.mark.databases("postgresql")
@@ -450,12 +446,14 @@ def told(observer: Engine) -> Iterator[Callable[[], list[str]]]:
         yield ask
 
 
-def write_down(observer: Engine, queue: Queue, queues: str = ",default,", silent_for: float = 0, asleep: bool = True) -> None:
+def write_down(
+    observer: Engine, queue: Queue, queues: str = ",default,", silent_for: float = 0, asleep: bool = True, name: str = "w"
+) -> None:
     """A worker, as it is written down."""
     moment = after(-int(silent_for * 1_000_000))
     with observer.connect() as connection:
         values = {
-            "id": f"w{queues}{silent_for}",
+            "id": name,
             "queues": queues,
             "since": moment,
             "heartbeat": moment,
@@ -471,26 +469,84 @@ def test_a_push_announces_itself_to_a_sleeper_of_its_queue(
     runs: Runs, engine: Engine, observer: Engine, told: Callable[[], list[str]]
 ) -> None:
     queue = runs.queue
-    write_down(observer, queue, ",mail,default,")
+    write_down(observer, queue, ",mail,default,", name="w1")
     from_elsewhere(engine, queue)
-    assert told() == ["default 0"]
+    assert told() == ["default 0 w1"]
     from_elsewhere(engine, queue, unique="one", priority=7)
-    assert told() == ["default 7"]
+    assert told() == ["default 7 w1"]
     from_elsewhere(engine, queue, unique="one")
     assert told() == [], "nothing was pushed"
     from_elsewhere(engine, queue, "mail", delay=60)
-    assert told() == ["mail 0"]
+    assert told() == ["mail"], "it is for the worker whose turn it is when the job is due"
     from_elsewhere(engine, queue, "ai")
     from_elsewhere(engine, queue, "mail-default")
     assert told() == []
     bind = registry_of(queue).find("note").options
     with engine.begin() as connection:
         queue.push_many(connection, [bind(queue=name).bind() for name in ("mail", "slow") for _ in range(600)])
-    assert told() == ["mail"]
+    assert told() == ["mail * w1"]
     with engine.connect() as connection:
         queue.push_named(connection, "note", {})
         connection.rollback()
     assert told() == []
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("stride", [1, 2, 5])
+def test_pushes_name_each_live_sleeper_of_their_queue_about_as_often(runs, engine, observer, told, stride):
+    for number in range(5):
+        write_down(observer, runs.queue, ",default," if number else ",", name=f"w{number}")
+    write_down(observer, runs.queue, name="busy", asleep=False)
+    write_down(observer, runs.queue, name="overdue", silent_for=20)
+    write_down(observer, runs.queue, ",mail,", name="other")
+    for number in range(50 * stride):
+        from_elsewhere(engine, runs.queue, "slow" if number % stride else "default")
+    named = Counter(text.split()[2] for text in told() if text.startswith("default"))
+    assert sorted(named) == ["w0", "w1", "w2", "w3", "w4"]
+    assert max(named.values()) <= 12
+
+
+@pytest.mark.databases("postgresql")
+def test_a_push_names_no_worker_if_all_have_missed_a_heartbeat(runs, engine, observer, told):
+    write_down(observer, runs.queue, silent_for=20)
+    from_elsewhere(engine, runs.queue)
+    assert told() == ["default 0"]
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize(("delay", "expected"), [(5, ["default"]), (600, [])])
+def test_a_job_that_is_released_for_a_short_time_is_announced(runs, observer, told, delay, expected):
+    push(runs.queue, "note")
+    write_down(observer, runs.queue)
+    runs.queue.release(runs.queue.claim()[0], delay=delay)
+    assert told() == expected
+
+
+@pytest.mark.databases("postgresql")
+def test_a_full_claim_wakes_two_others_once(runs, engine, observer, told):
+    with asleep(runs.queue, concurrency=1) as worker:
+        for _ in range(3):
+            from_elsewhere(engine, runs.queue)
+        for name in ("w1", "w2", "w3"):
+            write_down(observer, runs.queue, name=name)
+        told()
+        runs.await_wakeups(worker, 3)
+        named = [text.removeprefix("default * ") for text in told()]
+    assert 1 <= len(named) <= 2  # the server merges two notifications that name the same worker
+    assert set(named) <= {"w1", "w2", "w3"}
+
+
+@pytest.mark.databases("postgresql")
+def test_a_worker_that_stops_is_not_named_while_its_last_job_runs(queue, engine, observer):
+    gate = Gate()
+    queue.job(name="note")(gate.pass_through)
+    with asleep(queue) as worker:
+        push(queue, "note")
+        with held_at(gate, worker):
+            assert sleepers(observer, queue) == [True]
+            worker.services.stop("asked to")
+            worker.advance(0)
+            assert sleepers(observer, queue) == [False]
 
 
 @pytest.mark.databases("postgresql")
@@ -582,6 +638,8 @@ def test_a_lost_connection_is_replaced_and_no_job_waits(
             connection.execute(sa.text("SELECT pg_terminate_backend(CAST(:pid AS int), 60000)"), {"pid": watch._driver.info.backend_pid})
         from_elsewhere(engine, runs.queue)
         runs.await_wakeups(worker)
+        worker.advance(0.1)
+        assert sleepers(observer, runs.queue) == [False], "pushes would name a worker that cannot hear them"
         worker.now += 60
         worker.advance(0)
         assert len(opened) == 2

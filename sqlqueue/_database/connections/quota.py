@@ -41,7 +41,7 @@ class ConnectionQuota:
 
     Args:
         is_quiet: whether the worker holds so few jobs that its threads lose nothing by taking turns.
-        has_listener: whether the worker has a connection outside the pool, which counts too.
+        has_listener: whether to count one more connection, which the worker opens outside the pool.
     """
 
     def __init__(self, is_quiet: Callable[[], bool], has_listener: Callable[[], bool]) -> None:

@@ -280,7 +280,9 @@ class ClaimPolicy:
 
     def _prefetch(self, now: float) -> int:
         """
-        How many jobs should wait in memory, so that no slot is ever idle. An idle worker of a fleet leaves them to others.
+        How many jobs should wait in memory, so that no slot is ever idle.
+
+        An idle worker of a fleet leaves them to the others.
         """
         if self._average is None or now >= self._prefetch_until or self._polls.place.size > 1:
             return 0

@@ -54,7 +54,7 @@ class PollPolicy:
         """
         Poll after a claim that has found jobs. More may follow, and a due job hides the due times behind it.
         """
-        self.poll_at(now + min(_interval(0.0, jitter), self._poll_max or math.inf))
+        self._poll_after(now, min(_interval(0.0, jitter), self._poll_max or math.inf))
 
     def back_off(self, now: float, silence: float, *, jitter: float, poll_max: float) -> None:
         """
@@ -68,8 +68,8 @@ class PollPolicy:
         if size > 1:
             # A worker of a fleet finds only its share of the jobs, so its silence makes its intervals longer already.
             longest = max(longest, min(longest * size, LONGEST_ROUND))
-            longest = max(longest - self.place.round_seconds(self._turn), self._turn)  # it also waits for its turn
-        self.poll_at(now + min(_interval(silence * POLL_GROWTH, jitter), longest))
+            longest -= self.place.round_seconds(self._turn)  # it also waits for its turn
+        self._poll_after(now, min(_interval(silence * POLL_GROWTH, jitter), longest))
 
     def back_off_notified(self, now: float, silence: float, *, jitter: float, listening_for: float) -> None:
         """
@@ -81,9 +81,21 @@ class PollPolicy:
         silence = max(silence, min(listening_for, NOTIFIED_BACKOFF)) if is_alone else listening_for
         interval = _interval(silence * NOTIFIED_POLL_GROWTH, jitter)
         if is_alone or interval < longest:
-            self.poll_at(now + min(interval, longest))
+            self._poll_after(now, min(interval, longest))
         else:
             self.next_at = min(self.next_at, self.place.next_turn(now, longest))
+
+    def _poll_after(self, now: float, interval: float) -> None:
+        """
+        In a fleet, poll only at the start of a turn. Towards its end, the next worker is about to poll.
+        """
+        place = self.place
+        if place.size == 1:
+            at = now + interval
+        else:
+            length = place.round_seconds(self._turn) / place.size
+            at = place.next_turn(now + max(interval - length, 0.0), length)
+        self.next_at = min(self.next_at, at)
 
     def hear(self, now: float, news: News) -> None:
         """

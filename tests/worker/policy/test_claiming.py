@@ -150,6 +150,7 @@ def test_the_mode_follows_from_the_last_claim(jobs, mode):
         (Found(0, poll_max=1.0, is_listening=True), 100, {}, 3.0),
         (Found(0, poll_max=1.0, due_in=0.3), 100, {}, 0.3),
         (Found(0, poll_max=1.0, due_in=-5.0), 100, {}, 0.001),  # a due job that somebody has locked: no busy loop
+        (Found(0, poll_max=1.0, retry_in=0.3), 100, {}, 0.3),
         (Found(0, may_have_more=True), 100, {}, 0),
         (Found(10, took=0.01), 0, {}, 0),
     ],
@@ -246,24 +247,24 @@ def test_what_ends_a_wait(found, now, expected):
 
 
 def test_a_worker_stops_listening_when_no_claim_has_been_empty_for_a_while():
-    policy, listening = after(Found(1, is_listening=True)), Load(10, is_listening=True)
+    policy, listening = after(Found(1, is_listening=True)), Load(10, is_idle=True)
     policy.observe(T + 0.2, ClaimJobs(9, 0), Found(1, is_listening=True))
     assert policy.decide(T + 0.2, listening).until == T + 0.25
-    assert policy.decide(T + 0.25, listening) == claim_policy.StopListening()
+    assert policy.decide(T + 0.25, listening) == claim_policy.StopIdling()
     assert isinstance(policy.decide(T + 0.25, Load(10)), WaitToClaim)
 
 
 def test_a_worker_that_stops_listening_does_not_keep_its_interval():
     policy = after(Found(1, is_listening=True))
     policy.observe(T + 0.24, ClaimJobs(9, 0), Found(1, is_listening=True))
-    assert policy.decide(T + 0.25, Load(is_listening=True)) == claim_policy.StopListening()
+    assert policy.decide(T + 0.25, Load(is_idle=True)) == claim_policy.StopIdling()
     assert isinstance(policy.decide(T + 0.25, Load()), ClaimJobs)
 
 
 def test_an_empty_claim_keeps_a_worker_listening():
     policy = after(Found(1, is_listening=True))
     policy.observe(T + 0.2, ClaimJobs(9, 0), Found(0, is_listening=True))
-    assert isinstance(policy.decide(T + 5, Load(is_listening=True)), ClaimJobs)
+    assert isinstance(policy.decide(T + 5, Load(is_idle=True)), ClaimJobs)
 
 
 @pytest.mark.parametrize(("found", "announced"), [(Found(0), True), (Found(3), True), (Found(10), False)])
@@ -282,39 +283,12 @@ def test_a_search_follows_claims_of_announced_jobs_however_many_there_are():
     assert policy.decide(T + 1, Load()).announced
 
 
-def after_lost_races(count):
-    policy = after(Found(0, is_listening=True))
-    for _ in range(count):
-        policy.observe(T, ClaimJobs(10, 0), Found(0, missed_announced=True, is_listening=True))
+def test_only_a_claim_that_nothing_has_asked_for_is_a_poll():
+    policy = after(Found(0))
+    assert policy.decide(T + 1, Load()).is_poll
     policy.observe_wakeup()
-    return policy
-
-
-@pytest.mark.parametrize(("races", "seconds", "must_search"), [(9, 0.01, True), (10, 0.01, False), (10, 0.02, True)])
-def test_a_worker_that_keeps_losing_announced_jobs_searches_at_most_once_in_20_ms(races, seconds, must_search):
-    assert after_lost_races(races).decide(T + seconds, Load()).must_search is must_search
-
-
-def test_a_search_that_was_left_out_follows_within_20_ms():
-    policy = after_lost_races(10)
-    policy.observe(T + 5, ClaimJobs(10, 0), Found(0, was_announced=True, missed_announced=True, is_listening=True))
-    assert next_claim(policy, T + 5) == pytest.approx(5.02)
-
-
-@pytest.mark.parametrize(("found", "must_search"), [(Found(1), True), (Found(1, was_announced=True), False), (Found(0), False)])
-def test_no_search_is_left_out_after_one_has_found_a_job(found, must_search):
-    policy = after_lost_races(10)
-    policy.observe(T, ClaimJobs(10, 0), found)
-    policy.observe_wakeup()
-    assert policy.decide(T + 0.01, Load()).must_search is must_search
-
-
-def test_empty_polls_are_no_lost_races():
-    policy = after_lost_races(0)
-    for _ in range(20):
-        policy.observe(T, ClaimJobs(10, 0), Found(0))
-    policy.observe_wakeup()
-    assert policy.decide(T + 0.01, Load()).must_search
+    assert not policy.decide(T + 1, Load()).is_poll
+    assert not after(Found(10)).decide(T + 1, Load()).is_poll
 
 
 # --- limits
