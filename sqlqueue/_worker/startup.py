@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 from .. import migrations
 from .._admin.same_tables import check_shard_is_distinct, marked
 from .._consumer.server_check import find_obstacle, find_risks
-from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
+from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of, table_name
 from .._database.connections.addresses import Likeness
 from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.queue_database import QueueDatabase
@@ -195,8 +195,11 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
         message = "the tables have version %d, the next release needs %d: %s"
         log.warning(message, version, migrations.VERSION, HOW_TO_MIGRATE)
     if version is None or version >= 3:  # older tables lack some of the columns
+        quote = connection.dialect.identifier_preparer.quote
         for table in tables.of_version(version or migrations.VERSION):
-            connection.execute(sa.select(table).where(sa.false()))
+            # As text, because SQLAlchemy would take a third of the worker's start to compile these statements.
+            columns = ", ".join(quote(column.name) for column in table.c)
+            connection.execute(sa.text(f"SELECT {columns} FROM {table_name(connection, table)} WHERE 1 = 0"))
     return database_label(connection)
 
 
