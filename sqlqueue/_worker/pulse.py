@@ -89,12 +89,13 @@ class Pulse:
         place = max(self.place(Idle.NOTIFIED), self.place(Idle.POLLING), key=lambda place: place.size)
         return place.has_had_turn(since, now, length)
 
-    def read(self) -> dict[str, str | None]:
+    def read(self, *, with_overview: bool) -> dict[str, str | None]:
         """
         Read the controls, and an overview if possible. Returns the values of the controls by their names.
         """
         database = self._database
-        if self._clock() >= self._retry_at and not self._budget.pause("overview", free=CHEAP_OVERVIEW):
+        is_cheap = not self._budget.pause("overview", free=CHEAP_OVERVIEW)
+        if with_overview and is_cheap and self._clock() >= self._retry_at:
             try:
                 return database.read(self._read_with_overview, autocommit=True)
             except DATABASE_ERRORS as error:

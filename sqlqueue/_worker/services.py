@@ -157,7 +157,7 @@ class Services:
         )
         if self.has_started:
             with contextlib.suppress(*DATABASE_ERRORS):
-                self.controls.run()  # before the first claim, as a queue may be paused
+                self.controls.run(with_overview=False)  # before the first claim, as a queue may be paused
         return self.has_started
 
     def _fire_schedules(self) -> float:

@@ -45,13 +45,16 @@ class Steering:
     _asked: str | None = None
     _has_polled: bool = False
 
-    def run(self) -> float | None:
+    def run(self, *, with_overview: bool = True) -> float | None:
         """
         Read and apply the controls. Returns the seconds until the next run, if that has to come sooner than usual.
+
+        Args:
+            with_overview: False for a single read, which no other part of the worker would gain from.
         """
         database = self._database
         tables = self._database.tables
-        controls = self._pulse.read()
+        controls = self._pulse.read(with_overview=with_overview)
         paused = paused_queues(controls)
         if self._finder.pause(paused):
             self._wake()

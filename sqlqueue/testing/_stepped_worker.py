@@ -102,7 +102,7 @@ class SteppedWorker:
                 return deliveries, failed
 
     def _request(self, max_jobs: int) -> ClaimRequest:
-        self.services.controls.run()
+        self.services.controls.run(with_overview=False)
         return self.services.intake.request(1, max_jobs=max_jobs)
 
     def work(self, deliveries: Sequence[Delivery]) -> list[JobRun]:

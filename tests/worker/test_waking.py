@@ -23,6 +23,7 @@ from sqlqueue.testing import Clock
 from tests.support.internals import (
     RETURNED,
     JobSource,
+    News,
     Settlement,
     SocketWakeup,
     after,
@@ -273,6 +274,19 @@ def test_a_file_is_polled_less_often_after_some_silence(runs: Runs, engine: Engi
     assert not watch.wait(1)
     watch.close()
     assert pauses == [0.008, 0.04, 0.008]
+
+
+@pytest.mark.databases("sqlite")
+def test_a_worker_that_waits_for_its_turn_hears_of_a_change_only_once_more(runs, monkeypatch):
+    writes = []
+    monkeypatch.setattr(sqlite.FileListener, "_stat_files", lambda listener: len(writes))
+    bell = SocketWakeup()
+    with closing(listen(runs.queue, ("default",), bell.socket)) as watch:
+        writes.append("a job")
+        assert watch.wait(0.01, News.FOR_ANY) is News.NONE
+        assert len(watch._repeat_at) == 1
+        assert watch.wait(PATIENCE) is News.FOR_ANY, "the commit may not have been visible to its poll"
+        assert watch.wait(0.01) is News.NONE
 
 
 @pytest.mark.databases("sqlite")

@@ -294,10 +294,14 @@ class FileListener:
         self._repeat_at: list[float] = []
 
     def wait(self, timeout: float, known: News = News.NONE) -> News:
-        if known >= News.FOR_ANY:  # the worker polls in its next turn anyway
-            self._selector.select(timeout)
-            return News.NONE
-        return News.FOR_ANY if self._await_change(timeout) else News.NONE
+        if known < News.FOR_ANY:
+            return News.FOR_ANY if self._await_change(timeout) else News.NONE
+        # The worker is going to poll in its next turn, which covers all changes until then but the last moment's.
+        self._selector.select(timeout)
+        if (found := self._stat_files()) != self._seen:
+            self._note_change(found, REPEAT_DELAYS[-1:])
+        self._repeat_at = [at for at in self._repeat_at if at > time.monotonic()]
+        return News.NONE
 
     def _await_change(self, timeout: float) -> bool:
         until = time.monotonic() + timeout
@@ -311,10 +315,13 @@ class FileListener:
             pause = min(interval, min([until, *self._repeat_at]) - now)
             if pause <= 0 or self._selector.select(pause):
                 return False
+        self._note_change(found, REPEAT_DELAYS)
+        return True
+
+    def _note_change(self, found: list[tuple[int, int]], delays: Sequence[float]) -> None:
         self._seen = found
         self._quiet_since = time.monotonic()
-        self._repeat_at = [self._quiet_since + delay for delay in REPEAT_DELAYS]
-        return True
+        self._repeat_at = [self._quiet_since + delay for delay in delays]
 
     def announced(self) -> list[tuple[str, int]]:
         return []

@@ -14,7 +14,8 @@ from .fleet import ALONE, LONGEST_ROUND, Place
 
 __all__ = ["MIN_POLL", "PollPolicy"]
 
-MIN_POLL = 0.02  # seconds from the last job to the next poll, and the length of a turn in a fleet
+MIN_POLL = 0.02  # seconds from the last job to the next poll
+TURN = LONGEST_ROUND / 40  # about `MIN_POLL`, but a round of such turns is no divisor of usual intervals either
 POLL_GROWTH = 0.025  # later intervals, as a fraction of the time without a job
 NOTIFIED_POLL_GROWTH = 0.5  # the same while pushes notify
 MAX_NOTIFIED_POLL = 3.0
@@ -36,7 +37,7 @@ class PollPolicy:
         """The most urgent news since the last claim. Less urgent news cannot bring the poll forward."""
         self.place = ALONE
         self._poll_max = poll_max
-        self._turn = min(MIN_POLL, poll_max or MIN_POLL)
+        self._turn = min(TURN, poll_max or TURN)
 
     def restart(self) -> None:
         self.next_at = math.inf

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.support.internals import News, claim_policy, fleet_policy
+from tests.support.internals import News, claim_policy, fleet_policy, poll_policy
 
 ClaimJobs = claim_policy.ClaimJobs
 Found = claim_policy.Found
@@ -59,12 +59,13 @@ def test_it_is_one_workers_turn_at_any_time_however_their_clocks_differ(size):
 
 
 @pytest.mark.parametrize("interval", [1, 10, 60, 3600])
-def test_jobs_at_regular_intervals_fall_into_the_turns_of_all_workers(interval):
+@pytest.mark.parametrize("turn", [poll_policy.TURN, 1.0])
+def test_jobs_at_regular_intervals_fall_into_the_turns_of_all_workers(interval, turn):
     places = [Place(rank, 5) for rank in range(5)]
     times = [T + 0.001 + interval * number for number in range(100)]
-    turns = Counter(place.rank for place in places for now in times if place.earliest_poll(now) == now)
+    turns = Counter(place.rank for place in places for now in times if place.earliest_poll(now, turn) == now)
     assert len(turns) == 5
-    assert max(turns.values()) <= 25
+    assert max(turns.values()) <= 30
 
 
 @pytest.mark.parametrize("size", [2, 5, 30])
@@ -90,7 +91,7 @@ def test_with_notifications_a_quiet_fleet_polls_as_often_as_one_worker(size, opt
 
 
 def test_workers_that_have_just_started_to_listen_poll_for_pushes_that_began_before():
-    assert min(worker.next_claim() for worker in fleet(5, NOTIFIED)) <= T + 0.02
+    assert min(worker.next_claim() for worker in fleet(5, NOTIFIED)) <= T + 0.021
 
 
 def test_a_named_worker_claims_at_once():
@@ -122,7 +123,8 @@ def test_a_worker_that_is_going_to_poll_sleeps_through_more_of_the_same_news():
 def test_one_worker_wakes_when_a_known_job_is_due():
     found = NOTIFIED._replace(due_in=5.01)
     waits = sorted(worker.next_claim() - T for worker in fleet(30, found, idle_for=3600, poll_max=86_400))
-    assert waits[:2] == pytest.approx([5.01, 5.02])
+    assert waits[0] == pytest.approx(5.01)
+    assert 5.011 < waits[1] < 5.031
 
 
 def test_a_search_that_was_put_off_does_not_wait_for_a_turn():
