@@ -49,7 +49,9 @@ class Controls:
         """
         The names of the paused queues.
         """
-        names = self._database.read(lambda connection: store.list_controls(connection, self._database.tables))
+        names = self._database.read(
+            lambda connection: store.list_controls(connection, self._database.tables), autocommit=True
+        )
         return sorted(store.paused_queues(names))
 
     def restart_workers(self) -> None:

@@ -99,7 +99,7 @@ class FailedJobs:
         known = _valid_ids(id)
         if not known:
             return None
-        return self._database.read(lambda connection: get_failed(connection, self._tables, known[0]))
+        return self._database.read(lambda connection: get_failed(connection, self._tables, known[0]), autocommit=True)
 
     def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
         """

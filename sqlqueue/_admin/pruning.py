@@ -31,7 +31,9 @@ def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[
     """
     Delete keys that expired after `since` and that no job holds. Also returns the `since` for the next call.
     """
-    keys, next_since = database.read(lambda connection: expired_keys(connection, database.tables, since))
+    keys, next_since = database.read(
+        lambda connection: expired_keys(connection, database.tables, since), autocommit=True
+    )
     deleted = database.write(lambda connection: delete_expired_keys(connection, database.tables, keys)) if keys else 0
     return deleted >= MAX_DELETED, next_since
 
@@ -69,7 +71,7 @@ def prune_statistics(database: QueueDatabase) -> bool:
 
 
 def _is_migrated(database: QueueDatabase) -> bool:
-    return database.read(partial(has_v2, tables=database.tables))
+    return database.read(partial(has_v2, tables=database.tables), autocommit=True)
 
 
 def _prune(
@@ -82,7 +84,7 @@ def _prune(
     is_old = column <= after(-microseconds(seconds))
     # Read without locks first: usually there is nothing, and on SQLite a write transaction blocks all other writers.
     oldest = sa.select(table.c.id).where(is_old).order_by(column).limit(ROWS_PER_STEP)
-    ids = sorted(database.read(lambda connection: connection.scalars(oldest).all()))
+    ids = sorted(database.read(lambda connection: connection.scalars(oldest).all(), autocommit=True))
 
     def step(connection: sa.Connection) -> bool:
         kind = database_of(connection.dialect)

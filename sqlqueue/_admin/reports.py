@@ -133,7 +133,7 @@ class Reports:
         """
         The workers that are running.
         """
-        return self._database.read(lambda connection: list_workers(connection, self._database.tables))
+        return self._database.read(lambda connection: list_workers(connection, self._database.tables), autocommit=True)
 
     def pending(self, queue: str | None = None) -> int:
         """
@@ -154,7 +154,7 @@ class Reports:
         """
         any_job = sa.select(self._database.tables.jobs.c.id).where(*self._in_queue(queue)).limit(1)
         pauses = poll_intervals(seconds(timeout, "timeout"))
-        while self._database.read(lambda connection: connection.execute(any_job).first()) is not None:
+        while self._database.read(lambda connection: connection.execute(any_job).first(), autocommit=True) is not None:
             if (pause := next(pauses, None)) is None:
                 return False
             time.sleep(pause)
@@ -162,7 +162,7 @@ class Reports:
 
     def _count(self, *where: sa.ColumnElement[bool]) -> int:
         query = sa.select(sa.func.count()).select_from(self._database.tables.jobs).where(*where)
-        return self._database.read(lambda connection: connection.execute(query).scalar_one())
+        return self._database.read(lambda connection: connection.execute(query).scalar_one(), autocommit=True)
 
     def _in_queue(self, queue: str | None) -> list[sa.ColumnElement[bool]]:
         return [] if queue is None else [self._database.tables.jobs.c.queue == check_queue_name(queue)]

@@ -174,7 +174,7 @@ class Results:
             )
             if answers:  # else the job is another queue's
                 return answers[0]
-        return self._database.read(operation)
+        return self._database.read(operation, autocommit=True)
 
     def _restore(self, row: sa.RowMapping) -> Any:
         if row["result_error"] is not None:

@@ -36,7 +36,7 @@ class StepSweeps:
         Sweep the next pages. Returns whether to call again at once.
         """
         tables = self._database.tables
-        if not self._database.read(partial(has_v4, tables=tables)):
+        if not self._database.read(partial(has_v4, tables=tables), autocommit=True):
             return False
         steps = tables.steps.c
         signals = tables.signals.c
@@ -66,7 +66,7 @@ class StepSweeps:
             rows = connection.execute(rest.order_by(column).limit(MAX_IDS_PER_STATEMENT)).all()
             return rows, sorted(choose(connection, tables, [row[-1] for row in rows])) if rows else []
 
-        rows, chosen = self._database.read(read)
+        rows, chosen = self._database.read(read, autocommit=True)
         # A page of equal values is read again only while that deletes some.
         has_changed = bool(chosen) and self._database.write(lambda connection: change(connection, tables, chosen)) != 0
         has_more = len(rows) == MAX_IDS_PER_STATEMENT and (has_changed or rows[0][0] != rows[-1][0])

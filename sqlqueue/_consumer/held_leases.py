@@ -70,7 +70,11 @@ def renew_leases(
     renewed = database.write(renew)
     rest = [lease for lease in leases if lease[0] not in renewed]
     try:
-        lost = database.read(lambda connection: lost_leases(connection, database.tables, dict(rest))) if rest else set()
+        lost = (
+            database.read(lambda connection: lost_leases(connection, database.tables, dict(rest)), autocommit=True)
+            if rest
+            else set()
+        )
         if gone := [lease for lease in rest if lease[0] in lost]:
             database.write(lambda connection: renew_holds(connection, database.tables, gone, seconds))
     except DBAPIError:

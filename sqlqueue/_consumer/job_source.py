@@ -170,7 +170,7 @@ class JobSource:
             found = (first_due(connection, self._tables, lane, self._refused) for lane in lanes)
             return next((id for id in found if id is not None), None)
 
-        return self._database.read(find)
+        return self._database.read(find, autocommit=True)
 
     def claim_announced(
         self, connection: sa.Connection, lane: tuple[str, int], request: ClaimRequest
@@ -213,7 +213,7 @@ class JobSource:
         A plain read: a lock on a row does not hide it.
         """
         if paused := self._finder.paused:
-            controls = self._database.read(partial(list_controls, tables=self._tables))
+            controls = self._database.read(partial(list_controls, tables=self._tables), autocommit=True)
             if paused - paused_queues(controls):
                 return 0.0  # a queue was resumed, which steering is about to see
         # Nobody should wait for jobs that nobody can claim: refused ones, and damaged rows that only look due.

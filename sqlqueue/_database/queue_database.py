@@ -294,7 +294,9 @@ class QueueDatabase:
         """
         The time by the database's clock. This host's clock may be wrong.
         """
-        timestamp: datetime = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
+        timestamp: datetime = self.read(
+            lambda connection: connection.execute(sa.select(now())).scalar_one(), autocommit=True
+        )
         return timestamp
 
     def _configured(self) -> Transactions:

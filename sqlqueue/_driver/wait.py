@@ -64,9 +64,7 @@ def wake_suspended(connection: sa.Connection, tables: Tables, id: int, kind: Kin
     """
     if not connection.execute(_waking(tables), {"row": id, "mark": wait_mark(kind)}).rowcount:
         return None
-    queue: str = connection.execute(sa.select(tables.jobs.c.queue).where(tables.jobs.c.id == id)).scalar_one()
-    wake_workers(connection, tables, [queue])
-    return queue
+    return _announce(connection, tables, id)
 
 
 def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
@@ -77,7 +75,10 @@ def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
     is_delayed = sa.and_(~has_lease(tables.jobs), jobs.available_at > now(), jobs.available_at < FAR)
     due_at = sa.case((jobs.due_at > now(), now()), else_=jobs.due_at)
     statement = sa.update(tables.jobs).where(jobs.id == id, is_delayed)
-    return connection.execute(statement.values(available_at=now(), due_at=due_at, reserved_by=None)).rowcount > 0
+    if not connection.execute(statement.values(available_at=now(), due_at=due_at, reserved_by=None)).rowcount:
+        return False
+    _announce(connection, tables, id)
+    return True
 
 
 def make_new_jobs_due(connection: sa.Connection, tables: Tables, skip: Collection[int]) -> None:
@@ -87,6 +88,15 @@ def make_new_jobs_due(connection: sa.Connection, tables: Tables, skip: Collectio
     jobs = tables.jobs.c
     is_new = sa.and_(is_unstarted(tables.jobs), jobs.attempts == 0, jobs.id.not_in(skip))
     connection.execute(sa.update(tables.jobs).where(is_new, jobs.available_at > now()).values(available_at=now()))
+
+
+def _announce(connection: sa.Connection, tables: Tables, id: int) -> str:
+    """
+    Wake a worker for a job that has become due. Returns its queue.
+    """
+    queue: str = connection.execute(sa.select(tables.jobs.c.queue).where(tables.jobs.c.id == id)).scalar_one()
+    wake_workers(connection, tables, [queue])
+    return queue
 
 
 @built_once

@@ -295,7 +295,9 @@ class Scheduler:
 
     def _announce(self, jobs: Mapping[str, str], moment: datetime) -> None:
         self._database.write(lambda connection: announce(connection, self._tables, jobs, moment))
-        conflicts = self._database.read(lambda connection: find_conflicts(connection, self._tables, jobs))
+        conflicts = self._database.read(
+            lambda connection: find_conflicts(connection, self._tables, jobs), autocommit=True
+        )
         for name in sorted((conflicts.keys() & jobs.keys()) - self._conflicts.keys()):
             log.warning("%s. Unless a deploy is replacing one by the other, give them different names", conflicts[name])
         self._announced = moment

@@ -2,6 +2,7 @@
 What an idle worker sends each second, and how it learns about the others.
 """
 
+import math
 from contextlib import ExitStack
 
 import pytest
@@ -9,7 +10,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Queue
 from tests.support.accounts import account
-from tests.support.internals import Idle, after, own_database, tables_of
+from tests.support.internals import Idle, after, fleet_policy, own_database, tables_of
 from tests.support.rows import holding, lock_of, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
@@ -63,6 +64,16 @@ def test_a_pulse_a_poll_and_a_heartbeat_open_no_transaction(queue):
         assert set(modes) == {True}
 
 
+@pytest.mark.databases("mysql", "mariadb")
+@pytest.mark.parametrize("is_proxied", [False, True])
+def test_behind_a_proxy_a_read_stays_in_a_transaction_so_that_no_replica_answers(database, queue, monkeypatch, is_proxied):
+    if is_proxied:
+        monkeypatch.setattr("sqlqueue._database.connections.watching.mark_session", lambda *arguments, **options: None)
+    with Queue(database.url) as fresh:
+        mode = own_database(fresh).read(lambda connection: connection.scalar(sa.text("SELECT @@autocommit")), autocommit=True)
+    assert bool(mode) is not is_proxied
+
+
 @pytest.mark.parametrize("notify", [True, False])
 def test_a_fleet_is_the_live_idle_workers_of_the_same_queues(queue, observer, notify):
     queue.job(name="job")(lambda: None)
@@ -100,6 +111,29 @@ def test_a_worker_without_a_recent_pulse_acts_alone(queue):
         assert place_of(second) == (1, 2)
         second.advance(0.2)
         assert place_of(second) == (0, 1)
+
+
+def test_idle_workers_take_turns_to_sweep_and_to_search_for_stalls(queue):
+    queue.job(name="job")(lambda: None)
+    push(queue, "job", ordered_by="busy")
+    queue.claim(lease=3600)
+    with SteppedWorker(queue) as worker:
+        worker.stalled |= {"claimer", "steering"}
+
+        def counts_in_a_fleet_of(size):
+            overview = worker.services.pulse.overview._replace(taken_at=math.inf, places={Idle.POLLING: fleet_policy.Place(0, size)})
+            worker.services.pulse._overview = overview
+            with statements_of(own_database(queue).engine) as sent:
+                worker.advance(120)
+            return [sum(words in text for text, _ in sent) for words in ("sqlqueue_finished_jobs.expires_at", "sqlqueue_batch_changes.id")]
+
+        worker.services.controls.run()
+        sweeps, searches = counts_in_a_fleet_of(1)
+        shared_sweeps, shared_searches = counts_in_a_fleet_of(4)
+    assert sweeps >= 10
+    assert 2 <= shared_sweeps <= 4
+    assert searches >= 110
+    assert 25 <= shared_searches <= 40
 
 
 def test_a_worker_that_is_alone_does_not_register_to_take_turns(queue):

@@ -192,6 +192,14 @@ def test_a_failed_job_that_is_retried_wakes_a_worker(runs: Runs) -> None:
 
 
 @pytest.mark.databases("postgresql", "sqlite")
+def test_a_delayed_job_that_an_operator_runs_now_wakes_a_worker(runs):
+    (id,) = push(runs.queue, "note", delay=HOUR)
+    with asleep(runs.queue) as worker:
+        assert runs.queue.run_now(id)
+        runs.await_wakeups(worker)
+
+
+@pytest.mark.databases("postgresql", "sqlite")
 def test_what_another_worker_hands_back_wakes_one_that_sleeps(runs: Runs) -> None:
     push(runs.queue, "note", 2)
     handed = runs.queue.claim(limit=2)

@@ -168,7 +168,7 @@ class Finder:
         """
         Search completely, whatever it costs.
         """
-        return self.open(self._database.read(partial(self._search_lanes, queues=tuple(queues))).lanes)
+        return self.open(self._database.read(partial(self._search_lanes, queues=tuple(queues)), autocommit=True).lanes)
 
     def timers(self, queues: Sequence[str]) -> tuple[float | None, float | None]:
         """
