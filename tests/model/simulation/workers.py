@@ -56,9 +56,7 @@ class Worker(Process):
         queue = self.application.queue
         worker = sqlqueue.Worker(queue, self.weights or queues or None, concurrency=concurrency, lease=self.lease, notify=notify)
         worker.name = name
-        environment = Environment(
-            self._clock, self._random.random, partial(VirtualWakeup, self._scheduler), partial(VirtualLock, self._scheduler)
-        )
+        environment = Environment(self._clock, self._jitter, partial(VirtualWakeup, self._scheduler), partial(VirtualLock, self._scheduler))
         self._services = services_for(worker, environment)
         self.claim_wakeup = self._services.claimer.wakeup
         self._scheduler.note(f"{name} starts: {queues=} {concurrency=} {notify=}")
@@ -127,6 +125,9 @@ class Worker(Process):
         if world.preemption and thread is not None and thread.process is self and not thread.transactions and self._random.random() < 0.05:
             self._scheduler.sleep(self._random.random() * world.preemption)
         return now
+
+    def _jitter(self) -> float:
+        return self._random.random()
 
     def _spawn(self, name: str, function: Callable[[], object]) -> Thread:
         def work() -> None:
