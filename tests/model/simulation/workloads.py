@@ -258,7 +258,10 @@ def messages(world: World) -> None:
     is_opening = world.is_opening
     jobs = some_items(world, "chunked_relay", world.random.randint(5, 30), ("a", "b", "c"))
     if is_opening or world.random.random() < 0.3:
-        world.random.choice(jobs[1:]).topic = MISSPELT
+        misspelt = world.random.choice(jobs[1:])
+        misspelt.topic = MISSPELT
+        if is_opening:  # a bad message is refused before its topic is looked up
+            misspelt.is_bad = False
     if is_opening:
         jobs[0].is_bad = True
         world.history.outside.append(Trouble("outage", world.scheduler.now, world.scheduler.now + 0.5))
