@@ -17,20 +17,14 @@ from tests.support.servers import NAMES, Servers
 
 
 def measure(server, root=record.ROOT):
-    if server.url is None:
-        with tempfile.TemporaryDirectory() as folder:
-            return record.measure(server.database(Path(folder)).url, root)
-    database = server.create_database()
-    try:
-        return record.measure(database.url, root)
-    finally:
-        server.drop_database(database)
+    with record.empty_database(server) as url:
+        return record.measure(url, root)
 
 
 def measure_commit(server, commit):
     """Today's scenarios on the package of that commit."""
     with tempfile.TemporaryDirectory() as folder:
-        archive = subprocess.check_output(["git", "archive", commit, "sqlqueue", "tests/support"], cwd=record.ROOT)
+        archive = subprocess.check_output(["git", "archive", commit, "sqlqueue", "tests/support", "tests/model"], cwd=record.ROOT)
         subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
         shutil.copytree(record.FILE.parent, Path(folder, "tests/costs"))
         return measure(server, folder)
@@ -38,9 +32,9 @@ def measure_commit(server, commit):
 
 def causes(old, new):
     """A line for each function or statement whose share has changed, the largest rise first."""
-    for scenario, counts in new.items():
+    for scenario in (name for name in new if name in old):
         for count in record.COUNTS:
-            before, after = old[scenario].get(count, {}), counts.get(count, {})
+            before, after = old[scenario].get(count, {}), new[scenario].get(count, {})
             for fall, cause in sorted((before.get(cause, 0) - after.get(cause, 0), cause) for cause in before | after):
                 if fall:
                     yield f"{scenario}: {count} {-fall:+.3f} {cause}"

@@ -54,6 +54,12 @@ def database_meter(url, counts):
     return {"sqlite": sqlite_meter, "mysql": mysql_meter, "postgresql": postgresql_meter}[url.get_backend_name()](url, counts)
 
 
+def driver_meter(url, counts):
+    """`database_meter` that counts in the thread that sends, and leaves out PostgreSQL's plans and the preparing of statements."""
+    url = sa.make_url(url)
+    return psycopg_meter(url, counts) if url.get_backend_name() == "postgresql" else database_meter(url, counts)
+
+
 def first_word(statement):
     return "".join(statement.split(maxsplit=1)[:1]).upper()
 
@@ -90,6 +96,37 @@ def mysql_meter(url, counts):
         return send(connection, command, statement)
 
     with patch.object(Connection, "_execute_command", note):
+        yield url
+
+
+@contextmanager
+def psycopg_meter(url, counts):
+    from psycopg import Connection, Cursor
+
+    def sending(send):
+        def note(cursor, *args, **options):
+            connection = cursor.connection
+            is_first = not connection.pgconn.transaction_status
+            counts["round_trips", "BEGIN"] += is_first and not connection.autocommit
+            counts["round_trips", "statement"] += 1
+            counts["commits", "statement"] += is_first and connection.autocommit
+            return send(cursor, *args, **options)
+
+        return note
+
+    def ending(end, word):
+        def note(connection):
+            is_sent = bool(connection.pgconn.transaction_status)
+            counts["round_trips", word] += is_sent
+            counts["commits", word] += is_sent and word == "COMMIT"
+            end(connection)
+
+        return note
+
+    with (
+        patch.multiple(Cursor, execute=sending(Cursor.execute), executemany=sending(Cursor.executemany)),
+        patch.multiple(Connection, commit=ending(Connection.commit, "COMMIT"), rollback=ending(Connection.rollback, "ROLLBACK")),
+    ):
         yield url
 
 

@@ -8,6 +8,8 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
+from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
@@ -15,6 +17,20 @@ FILE = Path(__file__).with_name("counts.txt")
 COUNTS = ("round_trips", "commits", "calls", "rows_examined", "rows_discarded")
 MAY_RISE, MAY_FALL = 0.02, 0.05
 HEADING = "# For each job. Written by `python -m tests.costs --write`. Raising a count takes a commit that says what users get for it."
+
+
+@contextmanager
+def empty_database(server):
+    """Gives its URL."""
+    if server.url is None:
+        with tempfile.TemporaryDirectory() as folder:
+            yield server.database(Path(folder)).url
+        return
+    database = server.create_database()
+    try:
+        yield database.url
+    finally:
+        server.drop_database(database)
 
 
 def measure(url, root=ROOT):
@@ -25,8 +41,16 @@ def measure(url, root=ROOT):
 
 def totals(database, measured):
     """By scenario and count."""
-    counts = COUNTS if database == "postgresql" else COUNTS[:3]
-    return {scenario: {count: round(sum(found.get(count, {}).values()), 3) for count in counts} for scenario, found in measured.items()}
+    return {
+        scenario: {count: round(sum(found.get(count, {}).values()), 3) for count in counts_of(database, scenario)}
+        for scenario, found in measured.items()
+    }
+
+
+def counts_of(database, scenario):
+    if scenario.startswith("fleet"):
+        return COUNTS[:2]
+    return COUNTS if database == "postgresql" else COUNTS[:3]
 
 
 def read():

@@ -15,6 +15,7 @@ import threading
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from importlib.util import find_spec
 from unittest.mock import patch
 
 import sqlalchemy as sa
@@ -158,10 +159,21 @@ def measure(url):
     return found
 
 
+def measure_fleets(url):
+    if find_spec("tests.model.simulation.fleet") is None:  # `--compare` with an older commit
+        return {}
+    from tests.costs.fleet import recorded_counts  # only now, so that its imports do not change the calls of the other scenarios
+
+    return recorded_counts(url)
+
+
 if __name__ == "__main__":
     gc.disable()  # finalizers are calls
     with ExitStack() as stack:
         # Pools ping and shrink by the clock, and plans expire. A worker's name is stored in its jobs, so its length changes their size.
         for target, value in {"time.monotonic": 1000.0, "socket.gethostname": "host", "os.getpid": 1}.items():
             stack.enter_context(patch(target, lambda value=value: value))
-        json.dump(measure(input()), sys.stdout)
+        url = input()
+        found = measure(url)
+        gc.enable()
+        json.dump(found | measure_fleets(url), sys.stdout)

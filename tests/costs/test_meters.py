@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from tests.costs import record
-from tests.costs.meters import call_tracer, database_meter, tracing
+from tests.costs.meters import call_tracer, database_meter, driver_meter, tracing
 
 
 def total(counts, name):
@@ -19,8 +19,8 @@ def total(counts, name):
 
 
 @contextmanager
-def metered_connection(database, counts, **options):
-    with database_meter(database.url, counts) as url, sa.create_engine(url, poolclass=sa.NullPool, **options).connect() as connection:
+def metered_connection(database, counts, meter=database_meter, **options):
+    with meter(database.url, counts) as url, sa.create_engine(url, poolclass=sa.NullPool, **options).connect() as connection:
         connection.exec_driver_sql("CREATE TEMPORARY TABLE numbers (number integer)")
         connection.commit()
         counts.clear()
@@ -44,6 +44,20 @@ def test_a_statement_in_autocommit_counts_as_a_commit(superuser, database):
     with metered_connection(database, counts := Counter(), isolation_level="AUTOCOMMIT") as connection:
         connection.exec_driver_sql("INSERT INTO numbers VALUES (1)")
         assert (total(counts, "round_trips"), total(counts, "commits")) == (1, 1)
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("isolation_level", ["READ COMMITTED", "AUTOCOMMIT"])
+def test_the_meter_in_the_driver_agrees_with_the_proxy(superuser, database, isolation_level):
+    def measure(meter):
+        with metered_connection(database, counts := Counter(), meter, isolation_level=isolation_level) as connection:
+            for end in (connection.commit, connection.rollback):
+                connection.exec_driver_sql("INSERT INTO numbers VALUES (1)")
+                connection.exec_driver_sql("SELECT * FROM numbers")
+                end()
+            return total(counts, "round_trips"), total(counts, "commits")
+
+    assert measure(driver_meter) == measure(database_meter) != (0, 0)
 
 
 @pytest.mark.databases("postgresql")
