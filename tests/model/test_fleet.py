@@ -51,10 +51,13 @@ def check_waits(fleet, alone, queue=None):
 
 def check_like_one_worker(run, kind="plain", *, notify=True):
     plan = Plan((Member(notify=notify),), kinds=(kind,))
+    is_due_later = kind in ("delayed", "retrying")
+    if is_due_later:  # the polls that frequent pushes cause would find these jobs too
+        plan = replace(plan, interval=1, seconds=8)
     alone = run(plan)
     fleet = run(replace(plan, members=plan.members * SIZE))
     check_waits(fleet, alone)
-    if kind in ("delayed", "retrying"):  # every worker has to learn when the job is due
+    if is_due_later:  # every worker has to learn when the job is due
         assert fleet.median_wait() < poll_policy.MIN_POLL, f"the median wait is {fleet.median_wait():.4f} s"
     else:
         polls = [world.trickle_costs["transactions", "polls"] for world in (fleet, alone)]
