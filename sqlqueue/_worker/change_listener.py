@@ -1,5 +1,5 @@
 """
-Registers a worker as idle, and listens for pushes by other processes on PostgreSQL and SQLite.
+Listens for pushes by other processes, on PostgreSQL and SQLite.
 """
 
 from __future__ import annotations
@@ -8,18 +8,20 @@ import contextlib
 import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from functools import partial
 
-from .._admin.workers import Idle, set_idle
+import sqlalchemy as sa
+
+from .._admin.workers import Idle
 from .._consumer.job_source import JobSource
 from .._consumer.requests import ClaimRequest
-from .._database import DATABASE_ERRORS, CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
+from .._database import CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
 from .._database.queue_database import QueueDatabase
 from .._database.shared_sessions import shares_sessions
 from .._jobs.delivery import Delivery
 from .._jobs.news import News
 from .._patches.pools import outside_the_pool
 from .._telemetry.logs import log
+from .idle_registration import IdleRegistration
 from .outages import OutageMonitor
 from .settings import Settings
 from .wakeups import SocketWakeup, Wakeup
@@ -53,10 +55,7 @@ class ChangeListener:
     def __post_init__(self) -> None:
         self.is_listening = False
         """It hears of every push."""
-        self.idle = Idle.NO
-        """Whether it takes turns with other idle workers, and with which."""
-        self._registered = Idle.NO
-        """What its row says."""
+        self._registration = IdleRegistration(self._settings, self._database)
         self._watch: Listener | None = None
         self._retry_at = -math.inf if self._settings.notify and not self._settings.stop_when_empty else math.inf
 
@@ -68,9 +67,16 @@ class ChangeListener:
         return self._retry_at < math.inf
 
     @property
-    def _has_connection(self) -> bool:
-        watch = self._watch
-        return watch is not None and watch.connection is not None
+    def idle(self) -> Idle:
+        """
+        Whether it takes turns with other idle workers, and with which.
+        """
+        idle = self._registration.idle
+        return Idle.NO if idle is Idle.NOTIFIED and not self.is_listening else idle
+
+    @property
+    def _connection(self) -> sa.Connection | None:
+        return None if self._watch is None else self._watch.connection
 
     def start_idling(self, request: ClaimRequest, *, has_peers: bool) -> bool:
         """
@@ -80,8 +86,8 @@ class ChangeListener:
             request: that of the claim that has just found nothing.
         """
         has_started = self._start_listening(request)
-        if not self._has_connection:
-            self._register_in_pool(Idle.POLLING if has_peers else Idle.NO)
+        if self._connection is None:
+            self._registration.try_to_write(Idle.POLLING if has_peers else Idle.NO)
         return has_started
 
     def _start_listening(self, request: ClaimRequest) -> bool:
@@ -94,7 +100,8 @@ class ChangeListener:
                     self._prepare_claims(request)
                 if self._watch is None:  # this setup only supports polling, so do not try again
                     self._retry_at = math.inf
-                self._register_as_notified(Idle.NOTIFIED)
+                if (connection := self._connection) is not None:
+                    self._registration.write_on(connection, Idle.NOTIFIED)
                 self.is_listening = self._watch is not None
         except CannotListen as error:
             self._retry_at = math.inf
@@ -116,7 +123,7 @@ class ChangeListener:
             return database_of(engine.dialect).listen(engine, tables, worker, wakeup.socket, force)
 
     def _prepare_claims(self, request: ClaimRequest) -> None:
-        if self._watch is not None and (connection := self._watch.connection) is not None:
+        if (connection := self._connection) is not None:
             with self._database.deadline(connection):
                 self._source.prepare_announced(connection, request)
 
@@ -126,16 +133,17 @@ class ChangeListener:
         """
         self.is_listening = False
         try:
-            self._register_as_notified(Idle.NO)
+            if (connection := self._connection) is not None:
+                self._registration.write_on(connection, Idle.NO)
         except Exception as error:
             self._lose(error)
-        self._register_in_pool(Idle.NO)
+        self._registration.try_to_write(Idle.NO)
 
     def wake_others(self, queues: Collection[str]) -> None:
         """
         Wake a few other idle workers of these queues. Without notifications they find the jobs in their turns.
         """
-        if self._watch is None or (connection := self._watch.connection) is None:
+        if (connection := self._connection) is None:
             return
         try:
             with self._database.deadline(connection):
@@ -151,7 +159,7 @@ class ChangeListener:
             return
         self._outages.lacks_connections = False
         self._database.free_connections()
-        if self._has_connection:
+        if self._connection is not None:
             self.stop_idling()
             self._lose(ConnectionError("its connection is needed for jobs"))
 
@@ -185,45 +193,15 @@ class ChangeListener:
 
         This saves the search for lanes.
         """
-        if self._watch is None or self._watch.connection is None or lane is None or not request.limit:
+        connection = self._connection
+        if connection is None or lane is None or not request.limit:
             return []
         try:
-            with self._database.deadline(self._watch.connection):
-                return self._source.claim_announced(self._watch.connection, lane, request)
+            with self._database.deadline(connection):
+                return self._source.claim_announced(connection, lane, request)
         except Exception as error:
             self._lose(error)
             return []
-
-    def _register_as_notified(self, idle: Idle) -> None:
-        """
-        Write the registration on the listener's connection, if it has one.
-        """
-        if self._watch is None or (connection := self._watch.connection) is None or idle is self._registered:
-            return
-        settings = self._settings
-        with self._database.deadline(connection):
-            set_idle(connection, self._database.tables, settings.name, settings.queues, idle)
-            connection.commit()
-        self.idle = idle
-        self._registered = idle
-
-    def _register_in_pool(self, idle: Idle) -> None:
-        """
-        Write the registration on a pooled connection, if it has changed. After a failure, the next call tries again.
-        """
-        self.idle = Idle.NO  # no other worker knows yet that this one takes turns
-        if idle is not self._registered:
-            settings = self._settings
-            write = partial(
-                set_idle, tables=self._database.tables, name=settings.name, queues=settings.queues, idle=idle
-            )
-            try:
-                self._database.write(write, tries=1, autocommit=True)
-            except DATABASE_ERRORS as error:  # claims report an outage
-                log.debug("the worker cannot register as idle or busy: %s", first_line(error))
-                return
-        self.idle = idle
-        self._registered = idle
 
     def _lose(self, error: Exception) -> None:
         """
@@ -237,7 +215,6 @@ class ChangeListener:
         watch = self._watch
         self._watch = None
         self.is_listening = False
-        self.idle = Idle.NO
         if watch is not None:
             with contextlib.suppress(Exception):
                 watch.close()

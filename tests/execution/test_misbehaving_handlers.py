@@ -363,7 +363,13 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
             waiting.set()
         return results
 
+    def watched_shortcut(writer, job, complete_alone=OutcomeWriter.complete_alone):
+        if not rows:
+            waiting.set()
+        return complete_alone(writer, job)
+
     monkeypatch.setattr(OutcomeWriter, "settle", watched)
+    monkeypatch.setattr(OutcomeWriter, "complete_alone", watched_shortcut)
 
     @queue.job(name="untidy", max_attempts=1)
     def untidy(context: JobContext) -> None:

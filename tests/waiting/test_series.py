@@ -646,7 +646,9 @@ def test_the_search_for_more_urgent_jobs_waits_for_no_lock(line, queue, engine):
 def test_a_server_that_refuses_the_single_statement_costs_no_job_its_outcome(line, queue, monkeypatch):
     with line.working() as worker:
         members = line.begin()
-        monkeypatch.setattr("sqlqueue._consumer.series.complete_one", lambda connection, *_: connection.exec_driver_sql("DELETE nonsense"))
+        monkeypatch.setattr(
+            "sqlqueue._consumer.outcome_writer.complete_one", lambda connection, *_: connection.exec_driver_sql("DELETE nonsense")
+        )
         line.finish()
         assert (line.runs, worker.counts["lost"]) == (members, 0)
 
