@@ -80,6 +80,8 @@ COMMIT;
 
 -- Search for lanes: the poll of an idle worker ------------------------------------------------------------------------
 
+SET autocommit = 1;
+
 (
     SELECT RTRIM(job.queue) AS queue, job.priority, CAST(job.available_at AS CHAR) AS next_at,
         CAST(UTC_TIMESTAMP(6) AS CHAR) AS now
@@ -93,6 +95,8 @@ COMMIT;
 
 
 -- Claim: a job for each free slot -------------------------------------------------------------------------------------
+
+SET autocommit = 0;
 
 -- as in «Search for lanes»: (SELECT RTRIM(job.queue) AS queue, job.priority, CAST(job.available_at AS CHAR) AS ...
 

@@ -23,7 +23,36 @@ RETURNING sqlqueue_jobs.id,
                     AND sqlqueue_workers.heartbeat > (statement_timestamp() + -60000000 * interval '1 microsecond')
                     AND (sqlqueue_workers.queues = ',' OR strpos(sqlqueue_workers.queues, concat(',', queue, ',')) > 0)
             )
-        ) THEN CAST(pg_notify(:channel::VARCHAR, CAST(concat(queue, ' ', priority) AS TEXT)) AS TEXT) END AS woken;
+        ) THEN CAST(
+            pg_notify(
+                :channel::VARCHAR,
+                CAST(
+                    CASE WHEN (available_at > statement_timestamp()) THEN queue
+                    ELSE concat_ws(
+                        ' ', queue, priority,
+                        (
+                            SELECT sleepers.names[CAST(
+                                div(
+                                    mod(mod(id, 65536) * 40503, 65536) * cardinality(sleepers.names), 65536
+                                ) + 1 AS INTEGER
+                            )] AS anon_1
+                            FROM (
+                                SELECT array_agg(sqlqueue_workers.id ORDER BY sqlqueue_workers.id) AS names
+                                FROM sqlqueue_workers
+                                WHERE sqlqueue_workers.asleep
+                                    AND sqlqueue_workers.heartbeat > (
+                                        statement_timestamp() + -13000000 * interval '1 microsecond'
+                                    )
+                                    AND (
+                                        sqlqueue_workers.queues = ','
+                                        OR strpos(sqlqueue_workers.queues, concat(',', queue, ',')) > 0
+                                    )
+                            ) AS sleepers
+                        )
+                    ) END AS TEXT
+                )
+            ) AS TEXT
+        ) END AS woken;
 
 COMMIT;
 
@@ -32,9 +61,9 @@ COMMIT;
 
 WITH taken AS (
     INSERT INTO sqlqueue_keys (key, job_id, owner, expires_at)
-    SELECT :unique_key::VARCHAR AS anon_1,
+    SELECT :unique_key::VARCHAR AS anon_2,
         CAST(nextval(pg_get_serial_sequence($table$sqlqueue_jobs$table$, 'id')) AS BIGINT) AS nextval_1,
-        :owner::VARCHAR AS anon_2, NULL AS anon_3
+        :owner::VARCHAR AS anon_3, NULL AS anon_4
     WHERE NOT (EXISTS (SELECT * FROM sqlqueue_keys WHERE sqlqueue_keys.key = :unique_key::VARCHAR))
     ON CONFLICT DO NOTHING
     RETURNING sqlqueue_keys.job_id AS id
@@ -59,7 +88,36 @@ RETURNING sqlqueue_jobs.id,
                     AND sqlqueue_workers.heartbeat > (statement_timestamp() + -60000000 * interval '1 microsecond')
                     AND (sqlqueue_workers.queues = ',' OR strpos(sqlqueue_workers.queues, concat(',', queue, ',')) > 0)
             )
-        ) THEN CAST(pg_notify(:channel::VARCHAR, CAST(concat(queue, ' ', priority) AS TEXT)) AS TEXT) END AS woken;
+        ) THEN CAST(
+            pg_notify(
+                :channel::VARCHAR,
+                CAST(
+                    CASE WHEN (available_at > statement_timestamp()) THEN queue
+                    ELSE concat_ws(
+                        ' ', queue, priority,
+                        (
+                            SELECT sleepers.names[CAST(
+                                div(
+                                    mod(mod(id, 65536) * 40503, 65536) * cardinality(sleepers.names), 65536
+                                ) + 1 AS INTEGER
+                            )] AS anon_1
+                            FROM (
+                                SELECT array_agg(sqlqueue_workers.id ORDER BY sqlqueue_workers.id) AS names
+                                FROM sqlqueue_workers
+                                WHERE sqlqueue_workers.asleep
+                                    AND sqlqueue_workers.heartbeat > (
+                                        statement_timestamp() + -13000000 * interval '1 microsecond'
+                                    )
+                                    AND (
+                                        sqlqueue_workers.queues = ','
+                                        OR strpos(sqlqueue_workers.queues, concat(',', queue, ',')) > 0
+                                    )
+                            ) AS sleepers
+                        )
+                    ) END AS TEXT
+                )
+            ) AS TEXT
+        ) END AS woken;
 
 COMMIT;
 
@@ -355,6 +413,18 @@ SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused::INTEGER) THEN sqlqueu
     reserved_until=:reserved_until::TIMESTAMP WITH TIME ZONE, reserved_by=:reason::VARCHAR,
     last_error=coalesce(:error::VARCHAR, sqlqueue_jobs.last_error), progress=:progress::VARCHAR
 WHERE sqlqueue_jobs.id = :row::BIGINT;
+
+SELECT (
+    SELECT count(CAST(pg_notify(:channel::VARCHAR, CAST(queue AS TEXT)) AS TEXT)) AS count_1
+    FROM (SELECT unnest(:queues::TEXT[]) AS queue) AS pushed
+    WHERE EXISTS (
+        SELECT *
+        FROM sqlqueue_workers
+        WHERE sqlqueue_workers.asleep
+            AND sqlqueue_workers.heartbeat > (statement_timestamp() + -60000000 * interval '1 microsecond')
+            AND (sqlqueue_workers.queues = ',' OR strpos(sqlqueue_workers.queues, concat(',', queue, ',')) > 0)
+    )
+) AS anon_1;
 
 COMMIT;
 

@@ -60,8 +60,6 @@ COMMIT;
 
 -- Search for lanes: the poll of an idle worker ------------------------------------------------------------------------
 
-BEGIN;
-
 WITH RECURSIVE lane (queue, priority) AS (
     SELECT *
     FROM (
@@ -95,8 +93,6 @@ COMMIT;
 
 
 -- Claim: a job for each free slot -------------------------------------------------------------------------------------
-
-BEGIN;
 
 -- as in «Search for lanes»: WITH RECURSIVE lane (queue, priority) AS (SELECT * FROM (SELECT :queue_0, (SELECT ...
 
@@ -147,8 +143,6 @@ COMMIT;
 
 
 -- Prefetch: the jobs were short, so the next claim takes more than there are slots ------------------------------------
-
-BEGIN;
 
 -- as in «Search for lanes»: WITH RECURSIVE lane (queue, priority) AS (SELECT * FROM (SELECT :queue_0, (SELECT ...
 
@@ -209,8 +203,6 @@ COMMIT;
 
 
 -- Fair keys: a claim finds that two keys compete, and shares its jobs between them ------------------------------------
-
-BEGIN;
 
 -- as in «Search for lanes»: WITH RECURSIVE lane (queue, priority) AS (SELECT * FROM (SELECT :queue_0, (SELECT ...
 
@@ -326,8 +318,6 @@ COMMIT;
 
 
 -- Order key: a claim admits one job and parks two ---------------------------------------------------------------------
-
-BEGIN;
 
 -- as in «Search for lanes»: WITH RECURSIVE lane (queue, priority) AS (SELECT * FROM (SELECT :queue_0, (SELECT ...
 
@@ -466,8 +456,6 @@ COMMIT;
 
 
 -- Limit: a claim admits one job and parks two -------------------------------------------------------------------------
-
-BEGIN;
 
 -- as in «Search for lanes»: WITH RECURSIVE lane (queue, priority) AS (SELECT * FROM (SELECT :queue_0, (SELECT ...
 
