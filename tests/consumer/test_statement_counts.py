@@ -67,8 +67,8 @@ OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], in
     "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_two_tables else 2),
     # Keys: which, locked, which of them are somebody else's, freed.
     "done, with a key": (lambda: DONE, True, lambda kind: 5),
-    # Errors: the earlier ones, the new one.
-    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 2),
+    # Errors: the earlier ones, the new one. PostgreSQL also tells idle workers of the new due time.
+    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 2 + kind.writes_two_tables),
     "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 2),
 }
 

@@ -111,11 +111,8 @@ def count_reads(driver: Any, statement: str) -> Reading:
 
 
 def explain_analyze(driver: Any, statement: str, parameters: Any) -> Reading:
-    cursor = driver.cursor()
-    cursor.execute("SAVEPOINT measured")
-    cursor.execute("EXPLAIN (ANALYZE, FORMAT JSON) " + statement, parameters)
-    (plans,) = cursor.fetchone()
-    cursor.execute("ROLLBACK TO SAVEPOINT measured")
+    with driver.transaction(force_rollback=True):  # a savepoint, unless the connection is outside a transaction
+        (plans,) = driver.execute("EXPLAIN (ANALYZE, FORMAT JSON) " + statement, parameters).fetchone()
     reading = Reading(statement)
 
     def walk(node: dict[str, Any]) -> None:

@@ -1,5 +1,5 @@
 """
-What each pause of the settler saves, in statements.
+What each pause of the settler saves, in statements and commits.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ JOBS = 100
 def test_short_jobs_need_far_more_statements_without_the_pause(queue, monkeypatch, pause, kind, seconds):
     workers, sent = [], []
     job = queue.job(name="job")(lambda: workers[-1].advance(seconds))
-    sa.event.listen(own_database(queue).engine, "before_cursor_execute", lambda *arguments: sent.append(None))
+    for event in ("before_cursor_execute", "commit"):
+        sa.event.listen(own_database(queue).engine, event, lambda *arguments: sent.append(None))
 
     def statements():
         jobs = [job.options(ordered_by=str(number % 8) if kind == "ordered" else None).bind() for number in range(JOBS)]
