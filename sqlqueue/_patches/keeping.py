@@ -23,6 +23,7 @@ from .pools import KEPT_AT, PING_AFTER_IDLE, SharingPool, ShrinkingPool
 __all__ = ["KeepingPool", "KeepingSharingPool", "keep_between_jobs"]
 
 IDLE = 0  # libpq's status outside a transaction
+KEPT_FOR_READS = 2.0  # seconds. An idle worker reads once a second, and a checkout would add a third to its CPU time
 CLOSED = SimpleNamespace(dbapi_connection=None, driver_connection=None, is_valid=False, close=lambda: None)
 
 
@@ -84,16 +85,20 @@ class KeepingPool(ShrinkingPool):
         if self._callers or self._is_disposed:
             self._check_in_kept()
 
-    def take_kept(self, terms: object) -> Any:
+    def take_kept(self, terms: object, *, can_repeat: bool = False) -> Any:
         """
         The connection that was kept last, if that was under equal terms and it needs no ping yet. Otherwise None.
+
+        Args:
+            can_repeat: the caller tries again if the connection is lost, so it may have been idle for longer.
         """
         try:
             kept = self._kept.pop()
         except IndexError:
             return None
         connection, kept_terms, kept_at = kept
-        if kept_terms == terms and time.monotonic() - kept_at <= PING_AFTER_IDLE:
+        max_idle = KEPT_FOR_READS if can_repeat else PING_AFTER_IDLE
+        if kept_terms == terms and time.monotonic() - kept_at <= max_idle:
             return connection
         self._kept.append(kept)  # the checkout that follows checks it in
         return None

@@ -74,6 +74,24 @@ def test_behind_a_proxy_a_read_stays_in_a_transaction_so_that_no_replica_answers
     assert bool(mode) is not is_proxied
 
 
+@pytest.mark.databases("postgresql")
+def test_reads_keep_their_connection_over_a_pause_and_replace_it_if_it_is_lost(database, queue, observer, monkeypatch):
+    def session():
+        return own_database(fresh).read(lambda connection: connection.scalar(sa.text("SELECT pg_backend_pid()")), autocommit=True)
+
+    monkeypatch.setattr("sqlqueue._patches.keeping.PING_AFTER_IDLE", 0)
+    monkeypatch.setattr("sqlqueue._patches.keeping.KEPT_FOR_READS", 3600)
+    with Queue(database.url) as fresh:
+        first = session()
+        checkouts = []
+        monkeypatch.setattr(own_database(fresh).engine.pool, "on_get", checkouts.append)
+        assert session() == first
+        assert not checkouts
+        with observer.connect() as connection:
+            connection.execute(sa.text("SELECT pg_terminate_backend(CAST(:pid AS int), 60000)"), {"pid": first})
+        assert session() != first
+
+
 @pytest.mark.parametrize("notify", [True, False])
 def test_a_fleet_is_the_live_idle_workers_of_the_same_queues(queue, observer, notify):
     queue.job(name="job")(lambda: None)

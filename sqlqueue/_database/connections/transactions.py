@@ -149,7 +149,7 @@ class Transactions:
                 yield connection
             return
         generation = pool.generation
-        kept = pool.take_kept(generation)
+        kept = pool.take_kept(generation, can_repeat=reads)
         connection = kept or engine.connect()
         try:
             with self.deadline(connection):
