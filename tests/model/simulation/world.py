@@ -135,7 +135,8 @@ class World:
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
-        patch.setattr("sqlqueue._patches.keeping.PING_AFTER_IDLE", 3600)  # real seconds
+        for limit in ("PING_AFTER_IDLE", "KEPT_FOR_READS"):
+            patch.setattr(f"sqlqueue._patches.keeping.{limit}", 3600)  # real seconds
         patch.setattr("sqlqueue._patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
         if self._locks_keys:
             shorten_lock_waits(patch)
