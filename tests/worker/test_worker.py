@@ -600,6 +600,8 @@ def test_a_fault_in_any_thread_ends_the_run_with_it(queue: Queue, place: str, mo
         "slot": (WorkerHost, "call"),
     }
     monkeypatch.setattr(*places[place], fault)
+    if place == "settle":
+        monkeypatch.setattr(OutcomeWriter, "complete_alone", fault)
     if place != "renew":
         gate.open()
     with pytest.raises(MemoryError, match=place):
@@ -610,13 +612,13 @@ def test_a_fault_in_any_thread_ends_the_run_with_it(queue: Queue, place: str, mo
 
 
 def test_what_has_ended_is_settled_when_the_worker_has_to_stop(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    settle = OutcomeWriter.settle
+    settle = OutcomeWriter.complete_alone
 
     def settle_after_a_fault(*arguments: Any, **options: Any) -> Any:
         supervisor_of(worker).fail(MemoryError("elsewhere"))
         return settle(*arguments, **options)
 
-    monkeypatch.setattr(OutcomeWriter, "settle", settle_after_a_fault)
+    monkeypatch.setattr(OutcomeWriter, "complete_alone", settle_after_a_fault)
     queue.job(name="noop")(lambda: None)
     push(queue, "noop")
     worker = Worker(queue, concurrency=1)

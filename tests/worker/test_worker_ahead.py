@@ -304,7 +304,7 @@ def test_a_job_that_is_done_is_not_run_again_after_a_fault_of_the_settler(queue:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(OutcomeWriter, "settle", fail_once)
+        patch.setattr(OutcomeWriter, "complete_alone", fail_once)
         with pytest.raises(MemoryError):
             Worker(queue).run()
     assert jobs(observer, queue) == []

@@ -440,6 +440,7 @@ def test_a_settlement_whose_answer_was_lost_is_known_as_settled(queue: Queue, ob
         return settle(writer, group, **options)
 
     monkeypatch.setattr(OutcomeWriter, "settle", settle_unheard)
+    monkeypatch.setattr(OutcomeWriter, "has_shortcut", lambda *arguments: False)  # its statement has no COMMIT to lose
     for name in ("done", "back", "bad"):
         push(queue, name)
     assert work_off(queue).counts == {"done": 1, "retrying": 1, "failed": 1}
@@ -454,3 +455,19 @@ def test_the_move_of_a_job_names_the_worker(queue: Queue, observer: Engine) -> N
     worker = Worker(queue, stop_when_empty=True)
     worker.run()
     assert [row["worker"] for row in failures(observer, queue)] == [worker.name]
+
+
+def test_a_single_done_job_takes_one_statement_and_counts_once_if_its_answer_is_lost(queue, observer):
+    def lose_answer(connection, cursor, statement, *_):
+        if statement.startswith("DELETE") and "sqlqueue_jobs" in statement and not lost:
+            lost.append(statement)
+            connection.invalidate()
+            raise sa.exc.OperationalError(statement, {}, Exception("the network is down"), connection_invalidated=True)
+
+    lost = []
+    queue.job(name="done")(lambda: None)
+    push(queue, "done")
+    sa.event.listen(own_database(queue).engine, "after_cursor_execute", lose_answer)
+    assert work_off(queue).counts == {"done": 1}
+    assert "reserved_token" in lost[0], "the fence is in the DELETE itself"
+    assert jobs(observer, queue) == []
