@@ -15,10 +15,10 @@ import sqlalchemy as sa
 
 from tests.costs import record
 from tests.costs.meters import driver_meter
-from tests.model.simulation.fleet.plans import Member, Plan
-from tests.model.simulation.fleet.world import FleetWorld
-from tests.model.simulation.tables import Tables
 from tests.support.servers import NAMES, Servers
+from tests.support.simulation.fleet.plans import Member, Plan
+from tests.support.simulation.fleet.world import FleetWorld
+from tests.support.simulation.tables import Tables
 
 RECORDED_SIZES = (1, 30)
 RECORDED_SECONDS = 10

@@ -160,7 +160,7 @@ def measure(url):
 
 
 def measure_fleets(url):
-    if find_spec("tests.model.simulation.fleet") is None:  # `--compare` with an older commit
+    if find_spec("tests.support.simulation") is None:  # `--compare` with an older commit
         return {}
     from tests.costs.fleet import recorded_counts  # only now, so that its imports do not change the calls of the other scenarios
 

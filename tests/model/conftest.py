@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.model.simulation.tables import Tables
-from tests.model.simulation.world import TAIL, World
 from tests.support.servers import Database
+from tests.support.simulation.tables import Tables
+from tests.support.simulation.world import TAIL, World
 
 
 @pytest.fixture

@@ -14,10 +14,10 @@ from functools import partial
 import pytest
 from greenlet import getcurrent
 
-from tests.model.simulation.fleet.plans import FAULTS, KINDS, QUEUES, Member, Plan
-from tests.model.simulation.fleet.world import LONG, SETTLING, FleetWorld
-from tests.model.simulation.world import TAIL
 from tests.support.internals import News, change_listener, claim_policy, fleet_policy, poll_policy
+from tests.support.simulation.fleet.plans import FAULTS, KINDS, QUEUES, Member, Plan
+from tests.support.simulation.fleet.world import LONG, SETTLING, FleetWorld
+from tests.support.simulation.world import TAIL
 
 ROUND = len(FAULTS) + 1
 """So many consecutive seeds have each fault once."""

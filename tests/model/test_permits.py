@@ -12,9 +12,9 @@ from itertools import count, islice
 
 import pytest
 
-from tests.model.simulation.permits.scenarios import SCENARIOS
-from tests.model.simulation.permits.world import PermitWorld
-from tests.model.simulation.world import OLD_SNAPSHOT_SEEDS
+from tests.support.simulation.permits.scenarios import SCENARIOS
+from tests.support.simulation.permits.world import PermitWorld
+from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
 
 SEEDS = {"sqlite": 0, "postgresql": 150, "mysql": 300, "mariadb": 450}
 """The first one on each database."""

@@ -10,9 +10,9 @@ from collections import Counter
 
 import pytest
 
-from tests.model.simulation.workloads import WORKLOADS
-from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TAIL, TASK_SEEDS, first_of
 from tests.support.internals import FairLane, keeping, search
+from tests.support.simulation.workloads import WORKLOADS
+from tests.support.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TAIL, TASK_SEEDS, first_of
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
 """About a minute's worth for each database."""

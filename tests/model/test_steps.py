@@ -13,8 +13,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue.errors import StaleDelivery
-from tests.model.simulation.steps.world import FlowWorld
 from tests.support.internals import now, suspend, update_own_row
+from tests.support.simulation.steps.world import FlowWorld
 
 SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
 """The first one on each database."""

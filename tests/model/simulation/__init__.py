@@ -1,3 +1,0 @@
-"""
-Real workers on a real database, driven from one thread in virtual time. See README.md in the folder above.
-"""

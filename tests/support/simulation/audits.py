@@ -1,0 +1,185 @@
+"""
+Checks that what has to happen does: several times a second, and at the end of a run.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from tests.support.simulation.history import LIMITS, TWO_SECONDS, Batch, Job, Run
+
+if TYPE_CHECKING:
+    from tests.support.simulation.workers import Worker
+    from tests.support.simulation.world import World
+
+AT_ONCE = 0.25
+"""For a job whose push wakes the worker."""
+WITHIN_SECONDS = 5.0
+"""For what a worker that has died or lost an answer has left undone."""
+
+
+def audit(world: World) -> None:
+    for run in world.history.running:
+        _check_lost(world, run)
+    for worker in world.workers:
+        if worker.is_alive:
+            _check_renewals(world, worker)
+            _check_stop(world, worker)
+            _check_followers(world, worker)
+    if serving := [worker for worker in world.serving() if worker.is_healthy(world.scheduler.now - TWO_SECONDS)]:
+        for worker in serving:
+            _check_free_slots(world, worker)
+        _check_schedule(world, serving)
+    _check_parked(world)
+    for batch in world.history.batches:
+        _check_callbacks(world, batch)
+
+
+def _check_lost(world: World, run: Run) -> None:
+    lease, now = run.lease, world.scheduler.now
+    worker, since = lease.worker, now - TWO_SECONDS
+    if run.context is None or worker.has_handed_back:
+        return
+    if run.context.lost:
+        assert lease.cancelled_at or not worker.is_healthy(lease.claimed_at - worker.lease), f"W1 context.lost is set during {lease}"
+    elif lease.cancelled_at is not None:
+        assert lease.cancelled_at > since or not worker.is_healthy(since), f"W7 the handler of {run.job} is not told of its cancellation"
+    elif lease is not run.job.lease:
+        assert lease.until > since or not worker.is_healthy(since, ("main",)), f"W1 context.lost is not set after {lease}"
+
+
+def _check_renewals(world: World, worker: Worker) -> None:
+    now = world.scheduler.now
+    for run in worker.runs():
+        if (lease := run.lease) is run.job.lease and worker.is_healthy(lease.confirmed_at) and not worker.has_handed_back:
+            assert now - max(lease.confirmed_at, run.started) < worker.lease / 3 + AT_ONCE, f"W1 more than a third is over of {lease}"
+
+
+def _check_followers(world: World, worker: Worker) -> None:
+    for job in world.history.queued.values():
+        if (lease := job.lease) and lease.follows and lease.worker is worker and not lease.runs and worker.is_healthy(lease.claimed_at):
+            assert world.scheduler.now - lease.claimed_at < TWO_SECONDS, f"W7 {job} still waits in a series: {lease}"
+
+
+def _check_stop(world: World, worker: Worker) -> None:
+    now = world.scheduler.now
+    if worker.stopping_since < now - TWO_SECONDS and worker.is_healthy(now - TWO_SECONDS) and not worker.runs():
+        assert worker.last_end > now - TWO_SECONDS, f"W4 H4 {worker} has no jobs left, and does not exit"
+
+
+def check_exit(world: World, worker: Worker) -> None:
+    """It leaves no lease behind, unless it could not reach the database."""
+    for job in world.history.queued.values():
+        lease = job.lease
+        if lease is not None and lease.worker is worker and worker.is_healthy(min(lease.claimed_at, worker.stopping_since)):
+            is_cut_short = worker.has_crashed or (worker.has_handed_back and "once" in job.handler)
+            may_go_on = job.is_chunked or job.is_transactional  # after a call of its handler
+            was_running = bool(lease.runs) and (may_go_on or lease.runs[-1].ended >= worker.last_try_at - 3 * world.preemption)
+            assert is_cut_short and was_running, f"W4 {worker} exits, and leaves {lease} behind"  # noqa: PT018
+    assert worker.has_handed_back or worker.has_crashed or not worker.runs(), f"W4 {worker} exits while its handlers run"
+
+
+def _check_free_slots(world: World, worker: Worker) -> None:
+    """A worker with a free slot has started nothing for a while."""
+    history, now = world.history, world.scheduler.now
+    idle_since = max(worker.idle_since, worker.started_at, worker.application.lacked_keys_until)  # its slots refuse jobs
+    if idle_since > now - AT_ONCE:
+        return
+    is_quarantined = any(run.lease.is_reclaim for run in worker.runs())
+    for job in filter(worker.serves, history.queued.values()):
+        lease, since = job.lease, job.ready_since
+        if lease is not None and lease.until < now:
+            since = job.row.available_at
+        elif lease is not None and not lease.worker.is_healthy(lease.claimed_at - TWO_SECONDS):
+            continue
+        if (is_quarantined and (job.is_abandoned or lease is not None)) or any(run.job is job for run in worker.runs()):
+            continue
+        waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))
+        assert waited < worker.patience(job), f"W7 {job} has waited for {waited:.3f} s, while {worker} had a free slot"
+        if job.changed_at == job.pushed_at >= max(idle_since, open_since + TWO_SECONDS) and worker.is_woken_by(job):
+            assert waited < AT_ONCE, f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+
+
+def _check_parked(world: World) -> None:
+    """Some job has to be on its way that lets the parked ones go on."""
+    history, now = world.history, world.scheduler.now
+    gated = [job for job in history.queued.values() if job.row.is_parked or job.gates]
+    on_way = {gate for job in gated if not job.row.is_parked for gate in job.gates}
+    on_way |= {gate for lease in history.cancelled if lease.may_go_on(now) for gate in lease.job.gates}
+    # The hold of a series lasts until its worker says that it has ended, or as long as a lease.
+    for leases in history.handovers:
+        worker, renewed = leases[0].worker, max(lease.until for lease in leases)
+        if now < renewed + worker.lease / 3 and not (worker.is_alive and worker.is_healthy(leases[0].claimed_at)):
+            on_way |= {gate for lease in leases for gate in lease.job.gates}
+    for _ in range(2 * len(LIMITS)):  # a job that waits for a limit may have the turn of its key
+        on_way |= {gate for job in gated if on_way & job.gates.keys() for gate in job.gates}
+    stalled = {gate for job in gated for gate in job.gates} - on_way if world.has_been_served(now - TWO_SECONDS) else set()
+    stalled = {gate for gate in stalled if history.unlocked_since([gate]) <= now}
+    history.stalled_since = {gate: history.stalled_since.get(gate, now) for gate in sorted(stalled)}
+    for gate, since in history.stalled_since.items():
+        assert since > now - WITHIN_SECONDS, f"I4 the jobs of {gate} have been parked since {since:.3f}, and wait for no job"
+
+
+def _check_callbacks(world: World, batch: Batch) -> None:
+    since = world.scheduler.now - WITHIN_SECONDS
+    if batch.id is not None and any(job.state == "planned" for job in batch.callbacks.values()) and batch.changed_at() < since:
+        missing = [job for job in batch.due_callbacks() if job.state == "planned"]
+        assert not (missing and world.has_been_served(since)), f"B2 callbacks of {batch} are not pushed: {missing}, {batch.states()}"
+
+
+def _check_schedule(world: World, serving: list[Worker]) -> None:
+    if every := world.schedule:
+        due = (world.scheduler.now - TWO_SECONDS) // every * every
+        if any(worker.started_at < due and worker.is_healthy(due) for worker in serving):
+            assert due in world.history.ticks, f"S1 the schedule has not fired at {due:g}"
+
+
+def check_batches(world: World) -> None:
+    for batch in world.history.batches:
+        if batch.id is not None:
+            info, states = world.application.queue.batches.get(batch.id), batch.states()
+            found = {"total": info.total, "queued": info.pending, "failed": info.failed, "skipped": info.skipped}
+            expected = {"total": len(batch.members), **{state: states[state] for state in ("queued", "failed", "skipped")}}
+            assert found == expected, f"I5 B3 the counts of {batch} are {found}, and its members {expected}"
+            assert not (info.finished and states["queued"]), f"I5 {batch} is finished with pending members"
+
+
+def check_end(world: World) -> None:
+    """All jobs have ended, and all workers have stopped."""
+    history, tables = world.history, world.tables
+    for job in history.jobs.values():
+        may_be_duplicate = job.unique and not job.is_task  # that of a task has a notice
+        assert job.state != "planned" or may_be_duplicate or job.follows or job.callback_of, f"I1 {job} was pushed and never seen"
+    written = Counter(row.label for row in tables.all_of("effects"))
+    done = Counter(job.label for job in history.jobs.values() if job.is_transactional and _has_committed(job))
+    assert written == done, f"C9 transactional handlers have not written exactly once: {(written - done) + (done - written)}"
+    check_batches(world)
+    for table in tables:
+        left = [row for row in tables.all_of(table) if not _is_retained(world, table, row._asdict())]
+        assert not left, f"I6 rows are left in {table}: {left}"
+
+
+def _has_committed(job: Job) -> bool:
+    return job.state == "done" and job.leases[-1].runs[-1].ending == "done"
+
+
+def is_revocation(key: str) -> bool:
+    return key.startswith("revoked:")
+
+
+def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
+    if table == "controls":
+        name, history = str(row["name"]), world.history
+        if name.startswith("stopping:") and not name.endswith("journal"):  # a hold. That of a cancelled job without keys just expires
+            leases = [lease for lease in history.by_id[int(name.split(":")[1])].leases if name.endswith(lease.token)]
+            return any(not one.job.gates or one.worker.was_killed or one.worker.troubles or one.worker.has_crashed for one in leases)
+        return not name.startswith("pause")
+    if table == "workers":
+        return any(worker.name == row["id"] and (worker.was_killed or worker.troubles) for worker in world.workers)
+    if table == "jobs":  # fired while the workers were stopping
+        return row["name"] == "tick"
+    if table == "batches":
+        return row["finished_at"] is not None
+    is_revoked = table == "keys" and is_revocation(row["key"])
+    return is_revoked or table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")
