@@ -21,6 +21,7 @@ __all__ = [
     "is_failover",
     "is_lack_of_connection",
     "is_lock_timeout",
+    "is_prepared_statement_error",
     "is_serialization_failure",
     "is_temporary",
     "kind_of",
@@ -260,6 +261,14 @@ def is_lock_timeout(error: BaseException) -> bool:
     """
     number, state = _codes(getattr(_wrapped(error), "orig", None))
     return state == "55P03" if number is None else number in (1205, 3572)
+
+
+def is_prepared_statement_error(error: BaseException) -> bool:
+    """
+    Whether PostgreSQL's session has other prepared statements than the driver expects, as behind a pooler.
+    """
+    _, state = _codes(getattr(_wrapped(error), "orig", None))
+    return state in ("26000", "42P05")
 
 
 def is_busy_database(error: BaseException) -> bool:

@@ -18,6 +18,7 @@ from sqlalchemy import Engine, create_engine
 from sqlqueue import Delivery, Queue
 from tests.support.internals import (
     ClaimRequest,
+    Idle,
     consumer_of,
     find_limits,
     has_v3,
@@ -51,7 +52,7 @@ class Watch(Protocol):
 def watch(queue: Queue) -> Iterator[Watch]:
     bells = socket.socketpair()
     watch = cast(Watch, listen(queue, ["default", "other"], bells[1]))
-    register_worker(watch.connection, tables_of(queue), "sleeper", ["default", "other"], asleep=True)
+    register_worker(watch.connection, tables_of(queue), "listener", ["default", "other"], idle=Idle.NOTIFIED)
     has_v3(watch.connection, tables_of(queue))  # a worker has asked at its first claim
     watch.connection.commit()
     yield watch
@@ -130,7 +131,7 @@ def test_an_announced_job_that_is_not_due_does_not_start_early(queue: Queue, eng
     queue.job(name="note")(lambda: None)
     push(queue, "note", delay=60)
     assert watch.wait(PATIENCE)
-    assert watch.announced() == [LANE]
+    assert watch.announced() == [], "a delayed push names no lane"
     assert take(queue, watch) == []
 
 

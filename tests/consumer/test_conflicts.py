@@ -513,20 +513,28 @@ def test_reading_is_repeated(queue: Queue, observer: Engine) -> None:
 
 
 @pytest.mark.databases("postgresql")
-def test_a_session_that_has_forgotten_what_was_prepared_is_no_trouble(queue: Queue, observer: Engine) -> None:
+@pytest.mark.parametrize(("autocommit", "has_listener"), [(False, False), (True, False), (True, True)])
+def test_a_session_that_has_forgotten_what_was_prepared_is_no_trouble(queue, observer, autocommit, has_listener):
     """As behind a pooler that gives a transaction to another session."""
+    if has_listener:  # then the pool keeps no connection
+        sa.event.listen(own_database(queue).engine, "reset", lambda *arguments: None)
+
+    def read():
+        count = sa.select(sa.func.count()).select_from(tables_of(queue).jobs)
+        return own_database(queue).read(lambda connection: connection.scalar(count), autocommit=autocommit)
+
     put(observer, queue)
     for _ in range(8):  # the driver prepares a statement when it has seen it some times
-        assert queue.pending() == 1
+        assert read() == 1
 
     def forget(connection: sa.Connection) -> None:
         driver_of(connection).pgconn.exec_(b"DEALLOCATE ALL")
 
     with (
-        listening(own_database(queue).engine, "engine_connect", Trap(forget)),
+        at_statement(own_database(queue).engine, Trap(forget)),
         troubles_of(own_database(queue).engine) as seen,
     ):
-        assert queue.pending() == 1
+        assert read() == 1
     assert [trouble for _, trouble in seen] == [ErrorKind.CONFLICT]
 
 

@@ -524,7 +524,7 @@ def test_pushes_name_each_live_sleeper_of_their_queue_about_as_often(runs, engin
         from_elsewhere(engine, runs.queue, "slow" if number % stride else "default")
     named = Counter(text.split()[2] for text in told() if text.startswith("default"))
     assert sorted(named) == ["w0", "w1", "w2", "w3", "w4"]
-    assert max(named.values()) <= 12
+    assert max(named.values()) <= {1: 11, 2: 12, 5: 13}[stride]  # the worst case over all first ids
 
 
 @pytest.mark.databases("postgresql")

@@ -19,6 +19,7 @@ from ..._patches.keeping import KeepingPool
 from ..._patches.pools import ShrinkingPool
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from ..dialects.urls import database_of, has_server
+from ..errors import is_prepared_statement_error
 from .forks import OwnEngine
 from .quota import within_quota
 from .silence import SESSION, PendingIO, SilenceWatch
@@ -146,7 +147,11 @@ class Transactions:
                 may_be_proxied = SESSION in connection.info and connection.info[SESSION] is None
                 if not (reads and may_be_proxied):
                     database_of(engine.dialect).use_autocommit(connection)
-                yield connection
+                try:
+                    yield connection
+                except DBAPIError as error:
+                    _forget_prepared_statements(connection, error)
+                    raise
             return
         generation = pool.generation
         kept = pool.take_kept(generation, can_repeat=reads)
@@ -156,10 +161,21 @@ class Transactions:
                 if kept is None:
                     database_of(engine.dialect).use_autocommit(connection)
                 yield connection
-        except BaseException:
+        except BaseException as error:
+            _forget_prepared_statements(connection, error)
             connection.close()
             raise
         pool.keep(connection, generation)
+
+
+def _forget_prepared_statements(connection: sa.Connection, error: BaseException) -> None:
+    """
+    Discard a connection whose prepared statements are gone.
+
+    The driver would forget them at a ROLLBACK, but in autocommit mode there is none.
+    """
+    if is_prepared_statement_error(error):
+        connection.invalidate()
 
 
 class Run(Protocol):
