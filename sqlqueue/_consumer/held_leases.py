@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import timedelta
+from functools import partial
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -70,11 +71,8 @@ def renew_leases(
     renewed = database.write(renew)
     rest = [lease for lease in leases if lease[0] not in renewed]
     try:
-        lost = (
-            database.read(lambda connection: lost_leases(connection, database.tables, dict(rest)), autocommit=True)
-            if rest
-            else set()
-        )
+        find_lost = partial(lost_leases, tables=database.tables, tokens=dict(rest))
+        lost = database.read(find_lost, autocommit=True) if rest else set()
         if gone := [lease for lease in rest if lease[0] in lost]:
             database.write(lambda connection: renew_holds(connection, database.tables, gone, seconds))
     except DBAPIError:

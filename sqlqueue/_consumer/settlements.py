@@ -33,7 +33,7 @@ from .._waiting.holds import end_holds
 
 __all__ = ["Results", "Settlement", "settle"]
 
-SOON = 60.0  # seconds. The polls of idle workers find a later due time in time
+MAX_ANNOUNCED_DELAY = 60.0  # seconds. Idle workers learn of a later due time early enough by their polls
 
 
 class Settlement(NamedTuple):
@@ -183,7 +183,8 @@ def _end_leases(
         release_jobs(connection, tables, released)
         # This worker may be full or gone when they are due, and the others poll rarely.
         queues = {job.id: job.queue for job, _, _ in staying}
-        wake_workers(connection, tables, {queues[job.id] for job in released if job.delay < SOON}, are_due=False)
+        due_soon = {queues[job.id] for job in released if job.delay < MAX_ANNOUNCED_DELAY}
+        wake_workers(connection, tables, due_soon, are_due=False)
     if rewrites := [(job, outcome.rewrite) for job, outcome, _ in staying if outcome.rewrite is not None]:
         rewrite_rows(connection, tables, rewrites)
     if returned:

@@ -162,9 +162,9 @@ class Services:
 
     def _fire_schedules(self) -> float:
         overview = self.pulse.overview
-        return (
-            self.scheduler.try_to_run(self.stopping, overview and overview.schedules) + self._random() * SCHEDULE_JITTER
-        )
+        outlook = None if overview is None else overview.schedules
+        pause = self.scheduler.try_to_run(self.stopping, outlook)
+        return pause + self._random() * SCHEDULE_JITTER
 
     def register(self) -> None:
         self.heartbeat.attempt("register", self._row.register)

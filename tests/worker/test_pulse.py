@@ -3,7 +3,10 @@ What an idle worker sends each second, and how it learns about the others.
 """
 
 import math
+import time
 from contextlib import ExitStack
+from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
@@ -49,6 +52,18 @@ def test_controls_schedules_and_stalls_take_one_statement_a_second(queue, declar
         assert all("sqlqueue_controls" in text for text in texts if table in text)
 
 
+@pytest.mark.parametrize(("due_in", "is_checked"), [(0.05, True), (0.5, False)])
+def test_a_schedule_is_checked_although_the_workers_idea_of_the_time_is_a_little_behind(queue, due_in, is_checked):
+    with SteppedWorker(queue) as worker:
+        services = worker.services
+        services.controls.run()
+        outlook = services.pulse.overview.schedules
+        due = datetime.fromtimestamp(worker.now + outlook.clock_offset + due_in, UTC)
+        with statements_of(own_database(queue).engine) as sent:
+            services.scheduler.try_to_run(services.stopping, outlook._replace(first_due=due))
+        assert bool(sent) is is_checked
+
+
 def test_a_pulse_a_poll_and_a_heartbeat_open_no_transaction(queue):
     with SteppedWorker(queue) as worker:
         worker.advance(2)
@@ -79,14 +94,18 @@ def test_reads_keep_their_connection_over_a_pause_and_replace_it_if_it_is_lost(d
     def session():
         return own_database(fresh).read(lambda connection: connection.scalar(sa.text("SELECT pg_backend_pid()")), autocommit=True)
 
-    monkeypatch.setattr("sqlqueue._patches.keeping.PING_AFTER_IDLE", 0)
-    monkeypatch.setattr("sqlqueue._patches.keeping.KEPT_FOR_READS", 3600)
+    clock = SimpleNamespace(now=time.monotonic())
+    monkeypatch.setattr("sqlqueue._patches.keeping.time", SimpleNamespace(monotonic=lambda: clock.now))
     with Queue(database.url) as fresh:
         first = session()
         checkouts = []
         monkeypatch.setattr(own_database(fresh).engine.pool, "on_get", checkouts.append)
+        clock.now += 1.25  # the longest time between two pulses
         assert session() == first
         assert not checkouts
+        clock.now += 2.1
+        first = session()
+        assert checkouts
         with observer.connect() as connection:
             connection.execute(sa.text("SELECT pg_terminate_backend(CAST(:pid AS int), 60000)"), {"pid": first})
         assert session() != first
