@@ -4,11 +4,12 @@
 
 from __future__ import annotations
 
-import json
+import shlex
 from dataclasses import asdict
 
 import click
 
+from .._jobs.typed_values import parse_value
 from .._queue import parts_of
 from ._types import DURATION
 from .app import Failure, open_queue, takes_database
@@ -30,10 +31,11 @@ def signal(key: str, value: str | None, expire_after: float) -> None:
     """
     Send a signal to the job that waits for a key.
 
-    VALUE is read as JSON, or else taken as a string. The exit code is 1 if the signal is late or a duplicate.
+    VALUE is JSON, or plain words, which are a string. What is nearly JSON, such as False, is refused. The exit code is
+    1 if the signal is late or a duplicate.
     """
+    parsed = _parsed(value)
     queue = open_queue(shards="one")
-    parsed = _json_or_text(value)
     database = parts_of(queue).database
     answer = database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
     if answer != "accepted":
@@ -50,19 +52,16 @@ def post(key: str, value: str | None, expire_after: float) -> None:
     """
     Add a value to a mailbox.
 
-    VALUE is read as JSON, or else taken as a string. A job takes it with context.receive().
+    VALUE is read as for the command signal. A job takes it with context.receive().
     """
+    parsed = _parsed(value)
     queue = open_queue(shards="one")
-    parsed = _json_or_text(value)
     parts_of(queue).database.write(lambda connection: queue.post(connection, key, parsed, expire_after=expire_after))
     click.echo("posted")
 
 
-def _json_or_text(value: str | None) -> object:
-    try:
-        return None if value is None else json.loads(value, parse_constant=str)
-    except (ValueError, RecursionError):
-        return value
+def _parsed(value: str | None) -> object:
+    return None if value is None else parse_value(value, "VALUE", quote=shlex.quote)
 
 
 @click.command()
