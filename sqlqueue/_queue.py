@@ -17,6 +17,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session
 
 from ._admin.batches import Batches
+from ._admin.changed_retries import ChangedRetries
 from ._admin.controls import Controls
 from ._admin.failed_jobs import FailedJobs
 from ._admin.finished_jobs import FinishedJobs
@@ -24,6 +25,8 @@ from ._admin.job_queries import JobInfo, QueueStats
 from ._admin.records import JobRecord
 from ._admin.reports import Reports
 from ._admin.results import Results
+from ._admin.search import JobFilter
+from ._admin.search_terms import parse_search
 from ._admin.step_queries import SignalInfo
 from ._admin.workers import WorkerInfo
 from ._arguments.encryption import Keyring
@@ -116,6 +119,7 @@ class QueueParts:
     listeners: Listeners
     pusher: Pusher
     reports: Reports
+    changed_retries: ChangedRetries
     schedules: DeclaredSchedules
     keep_failed: float | None
     root: Queue
@@ -236,6 +240,7 @@ class Queue(QueueNames):
             self._listeners,
             self._pusher,
             self._reports,
+            self._changed_retries,
             self._declared,
             keep_failed=None if keep_failed is None else seconds(keep_failed, "keep_failed", minimum=1),
             root=self,
@@ -250,7 +255,8 @@ class Queue(QueueNames):
         self._deliveries = Deliveries(self._database, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database, self._registry, self._deliveries.follow_up)
-        self.failed = FailedJobs(self._database)
+        self._changed_retries = ChangedRetries(self._database, self._registry, self._pusher.max_payload)
+        self.failed = FailedJobs(self._database, self._changed_retries)
         self.finished = FinishedJobs(self._reports)
         self._results = Results(self._database, self._registry)
         self.batches = Batches(self._database, self._pusher, self._results)
@@ -271,6 +277,7 @@ class Queue(QueueNames):
             listeners=self._listeners,
             pusher=self._pusher,
             reports=self._reports,
+            changed_retries=self._changed_retries,
             schedules=self._declared,
         )
         return self
@@ -1182,7 +1189,8 @@ class Queue(QueueNames):
             JobNotFinished: it is still queued after that time.
             JobHasFailed: it is in the failed table.
             JobNotFound: it finished without `keep`, its record has expired, or its push is not committed.
-            ResultNotKept: it was discarded or skipped, or its return value could not be stored or restored.
+            ResultNotKept: it was discarded or skipped, its return value could not be stored or restored, or it is a
+                task of Celery or Dramatiq, whose library has the result.
         """
         return self._results.get(id, wait)
 
@@ -1237,6 +1245,32 @@ class Queue(QueueNames):
             limit: how many to return.
         """
         return self._reports.find(queue=queue, name=name, state=state, key=key, limit=limit)
+
+    def search(self, text: str, /, *, state: str = "all", batch: int | None = None, limit: int = 50) -> list[JobRecord]:
+        """
+        Search queued, failed and kept jobs as the dashboard does, the newest first. It may read whole tables.
+
+        Args:
+            text: words that must all match. A word is the id of a job or of a task, a part of a name, the key of a
+                signal, a mailbox or `ordered_by`, the value of an argument, or `name=value`. Sensitive arguments of
+                registered jobs are not searched.
+            state: only jobs in this state, or in the group `"queued"` or `"finished"`.
+            batch: only members of this batch, such as the children of a join.
+            limit: how many to return.
+
+        Example:
+            `queue.search("receipt order_id=4711")`
+        """
+        self._registry.import_all()
+        return self._reports.search().records(JobFilter(state=state, batch=batch, terms=parse_search(text)), limit)
+
+    async def search_async(
+        self, text: str, /, *, state: str = "all", batch: int | None = None, limit: int = 50
+    ) -> list[JobRecord]:
+        """
+        `search` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.search, text, state=state, batch=batch, limit=limit)
 
     def untaken_signals(self, limit: int = 50) -> list[SignalInfo]:
         """
@@ -1317,11 +1351,17 @@ class Queue(QueueNames):
         """
         return await asyncio.to_thread(self.cancel, id, children=children)
 
-    def run_now(self, id: int) -> bool:
+    def run_now(self, id: int, *, skip_wait: bool = False) -> bool:
         """
-        Make a delayed or retrying job due now. Returns False if there is none with this id.
+        Make a delayed or retrying job due now. This also ends the backoff of a step.
+
+        Returns False, and changes nothing, if the job is in another state, or if it waits in its handler for a signal,
+        a mailbox, its children or the end of a sleep. `lookup(id).why_waiting` says which.
+
+        Args:
+            skip_wait: also end the sleeps that the job is in. Its later sleeps last as long as usual.
         """
-        return self._controls.run_now(id)
+        return self._controls.run_now(id, skip_wait=skip_wait)
 
     def restart_workers(self) -> None:
         """
@@ -1366,9 +1406,10 @@ class Queue(QueueNames):
         Run each job that is pushed inside the block once, right after the commit of its push, whatever its delay and
         its limits.
 
-        Jobs from before the block are left alone, and the keys of `once` are forgotten at its end. Only chains and
-        batches need the queue's tables. The jobs of a Session on a connection that the test never commits run in that
-        transaction.
+        Jobs from before the block are left alone, and the keys of `once` are forgotten at its end. Only chains,
+        batches, signals, mailboxes and joins need the queue's tables.
+
+        The jobs of a Session on a connection that the test never commits run in that transaction.
 
         Args:
             raise_errors: raise the errors of handlers at the end of the block. The code under test does not see them,

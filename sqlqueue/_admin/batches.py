@@ -115,8 +115,8 @@ class Batches:
         """
         Cancel a batch and its nested batches. Returns False if it has finished or is already cancelled.
 
-        Running members are not interrupted, and the others are skipped when a worker reaches them. `on_finish` is
-        pushed when none is left. `on_success` and the chain's links after the batch are not.
+        Members that are running or have stored steps go on. The others are skipped when a worker reaches them.
+        `on_finish` is pushed when none is left. `on_success` and the chain's links after the batch are not.
         """
         return self._database.write(lambda connection: cancel_batch(connection, self._database.tables, check_id(id)))
 

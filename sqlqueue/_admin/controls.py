@@ -4,22 +4,26 @@ Controlling all workers through the database.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
 
 import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
 
 from .._database import MAX_IDS_PER_STATEMENT, by_primary_key
 from .._database import controls as store
+from .._database.errors import is_busy_database
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._driver.states import has_lease
-from .._driver.wait import make_due
 from .._jobs.options import check_id, check_queue_name
 from .._jobs.registry import Registry
 from .._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
+from .._lifecycle.suspensions import run_now
 from .._lifecycle.transition import FollowUp, Transition
+from ..errors import LockTimeout
 from .tree_cancellation import TreeCancellation
 
 __all__ = ["Controls"]
@@ -61,7 +65,8 @@ class Controls:
         """
         Move a job that waits or runs to the failed table. Returns False if there is none.
         """
-        return self._transition(partial(cancel_job, id=check_id(id)))
+        with _naming_the_lock(id):
+            return self._transition(partial(cancel_job, id=check_id(id)))
 
     def cancel_tree(self, id: int) -> bool:
         """
@@ -71,7 +76,8 @@ class Controls:
         def cancel(ids: Sequence[int]) -> Cancelled:
             return self._transition(partial(cancel_jobs, ids=ids))
 
-        return TreeCancellation(self._database, check_id(id), cancel).run() > 0
+        with _naming_the_lock(id):
+            return TreeCancellation(self._database, check_id(id), cancel).run() > 0
 
     def clear(self, queue: str) -> int:
         """
@@ -98,11 +104,25 @@ class Controls:
         self._follow_up(work)
         return result
 
-    def run_now(self, id: int) -> bool:
+    def run_now(self, id: int, *, skip_wait: bool) -> bool:
         """
-        Make a delayed or retrying job due now. Returns False if there is none.
+        See `Queue.run_now`.
         """
-        return self._database.write(lambda connection: make_due(connection, self._database.tables, check_id(id)))
+        tables = self._database.tables
+        return self._database.write(partial(run_now, tables=tables, id=check_id(id), skips_sleep=skip_wait))
+
+
+@contextmanager
+def _naming_the_lock(id: int) -> Iterator[None]:
+    """
+    SQLite locks the whole database where the others lock the job's row. Both are the same error to the caller.
+    """
+    try:
+        yield
+    except DBAPIError as error:
+        if not is_busy_database(error):
+            raise
+        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds SQLite's write lock") from error
 
 
 def _waiting_ids(connection: sa.Connection, tables: Tables, queue: str, above: int, last: int) -> Sequence[int]:

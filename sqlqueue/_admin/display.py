@@ -5,29 +5,39 @@ Wording that the command line and the dashboard share.
 from __future__ import annotations
 
 import json
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
 from .._arguments.json_codecs import JSON
+from .._arguments.serialization import HIDDEN
 from .._finished.attempts import AttemptError
 from .._jobs.steps import Kind
+from .._lifecycle.rewinding import Rewind
+from .._steps.forgetting import StepRow
 from .records import JobRecord
 from .states import FINISHED
 from .step_queries import StepInfo
 
 __all__ = [
     "TimelineEntry",
+    "can_run_now",
+    "describe_rewind",
     "describe_wait",
     "format_age",
     "format_arguments",
     "format_duration",
     "format_relative",
     "format_share",
+    "format_value",
     "run_seconds",
+    "subject_of",
     "timeline",
     "timestamp_of",
+    "waits_for_ever",
+    "why_not_run",
 ]
 
 MAX_ARGUMENTS_LENGTH = 200
@@ -45,6 +55,7 @@ class TimelineEntry:
     worker: str | None = None
     error: str | None = None
     batch: int | None = None
+    step: StepInfo | None = None
 
 
 def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
@@ -56,7 +67,7 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
     events: list[AttemptError | StepInfo] = [*job.errors, *job.steps]
     for event in sorted(events, key=partial(_time_of, job.steps)) if job.steps else events:
         if isinstance(event, StepInfo):
-            yield _step_entry(event, job)
+            yield replace(_step_entry(event, job), step=event)
             if event.kind == Kind.STEP and event.state == "done":
                 previous = 0  # a completed step resets the attempts
             continue
@@ -95,10 +106,13 @@ def describe_wait(step: StepInfo) -> str:
         return f"sleeps in «{step.name}» {until}"
     if step.kind == Kind.BACKOFF:
         return f"waits {until} to retry the step «{step.name}»"
-    return f"waits for {_subject(step)} {until}"
+    return f"waits for {subject_of(step)} {until}"
 
 
-def _subject(step: StepInfo) -> str:
+def subject_of(step: StepInfo) -> str:
+    """
+    A step or a wait as a noun, such as "the signal «paid:7»".
+    """
     if step.mailbox is not None:
         return f"the value «{step.name}» from the mailbox «{step.mailbox}»"
     noun = {Kind.JOIN.value: "children of", Kind.BACKOFF.value: "retries of"}.get(step.kind, step.kind)
@@ -114,11 +128,11 @@ def _time_of(steps: Sequence[StepInfo], event: AttemptError | StepInfo) -> datet
 
 def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     if step.ended_at is None:
-        title = describe_wait(step) if job.finished_at is None else f"was waiting for {_subject(step)}"
+        title = describe_wait(step) if job.finished_at is None else f"was waiting for {subject_of(step)}"
         state = "running" if job.finished_at is None else ""
         return TimelineEntry(step.started_at, title, state, error=step.error, batch=step.batch)
     if step.state == "returned":
-        return TimelineEntry(step.ended_at, f"{_subject(step)} was returned by a retry, and will be taken again")
+        return TimelineEntry(step.ended_at, f"{subject_of(step)} was returned by a retry, and will be taken again")
     if step.kind == Kind.BACKOFF:
         title = f"the step «{step.name}» {'was retried' if step.state == 'done' else 'has no retry left'}"
         return TimelineEntry(step.ended_at, title, "retrying", error=step.error)
@@ -126,7 +140,7 @@ def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     success = "came" if step.kind in (Kind.SIGNAL, Kind.RECEIVE) else "ended"
     ending = {"failed": "failed", "timed_out": "timed out"}.get(step.state, success)
     state = "done" if step.state == "done" else "retrying"
-    title = f"{_subject(step)} {ending} after {took}"
+    title = f"{subject_of(step)} {ending} after {took}"
     return TimelineEntry(step.ended_at, title, state, error=step.error, batch=step.batch)
 
 
@@ -143,10 +157,27 @@ def timestamp_of(job: JobRecord) -> datetime:
     return job.finished_at or (job.available_at if job.state != "running" else job.started_at) or job.due_at
 
 
+def can_run_now(job: JobRecord, *, skip_wait: bool = False) -> bool:
+    """
+    Whether `Queue.run_now` would let the job go on.
+    """
+    kinds = (Kind.BACKOFF, Kind.SLEEP) if skip_wait else (Kind.BACKOFF,)
+    return job.state in ("delayed", "retrying") and (not job.waits or any(wait.kind in kinds for wait in job.waits))
+
+
+def waits_for_ever(job: JobRecord) -> bool:
+    """
+    Whether only a signal, a value or children can end its wait. Its row is due in a hundred years then.
+    """
+    return bool(job.waits) and job.deadline is None and all(wait.due_at is None for wait in job.waits)
+
+
 def format_relative(job: JobRecord, now: datetime) -> str:
     """
     Format `timestamp_of` relative to now: 5 min ago, in 2 h, started 40 s ago.
     """
+    if waits_for_ever(job):
+        return "no timeout"
     at: object = timestamp_of(job)
     if not isinstance(at, datetime):  # damaged rows hold anything
         return "-"
@@ -183,6 +214,16 @@ def format_arguments(arguments: Mapping[str, JSON] | None) -> str:
     return text if len(text) <= MAX_ARGUMENTS_LENGTH else f"{text[:MAX_ARGUMENTS_LENGTH]}…"
 
 
+def format_value(value: JSON, limit: int) -> str:
+    """
+    The result of a step as one line of JSON, which says so if it is cut.
+    """
+    text = HIDDEN if value == HIDDEN else json.dumps(value, ensure_ascii=False)
+    if len(text) <= limit:
+        return text
+    return f"{text[:limit]}… ({len(text):,} characters; «sqlqueue jobs show --json» has all)"
+
+
 def format_duration(seconds: float | None) -> str:
     """
     Format a duration to about two digits: 40 ms, 1.5 s, 12 min.
@@ -202,3 +243,44 @@ def format_share(share: float) -> str:
     A percentage that never rounds a few failures down to none.
     """
     return "<0.1 %" if 0 < share < 0.001 else f"{100 * share:.1f}".removesuffix(".0") + " %"
+
+
+def why_not_run(id: int, job: JobRecord | None) -> str:
+    """
+    Why `Queue.run_now` has returned False for this job.
+    """
+    if job is None:
+        return f"there is no job {id}"
+    if job.waits:
+        return f"job {id} {describe_wait(job.waits[-1])}"
+    if job.state == "blocked":
+        return f"job {id} is blocked, and waits for {job.waits_for}"
+    return f"job {id} is due already" if job.state == "pending" else f"job {id} is {job.state}"
+
+
+def describe_rewind(plan: Rewind) -> Iterator[str]:
+    """
+    The lines that say what a retry from a step repeats.
+    """
+    children: defaultdict[int | None, Counter[tuple[str, str]]] = defaultdict(Counter)
+    for row in plan.rows:
+        if row.kind == Kind.CHILD:
+            children[row.batch][row.name, row.state] += 1
+    for row in plan.rows:
+        if row.kind != Kind.CHILD:
+            yield f"  {row.kind} «{row.name}» ({row.state.replace('_', ' ')}): {_consequence(row)}"
+            for (name, state), count in children[row.batch].items():
+                yield f"    {count} job{'' if count == 1 else 's'} named {name} ({state}): may repeat"
+    if plan.has_checkpoint:
+        yield "its checkpoint is forgotten too, so its work outside steps repeats"
+    yield "no compensation is undone: an earlier step still counts as done, even if one of these has reversed it"
+
+
+def _consequence(row: StepRow) -> str:
+    if row.is_final:
+        return "stays timed out"
+    if row.has_taken_value:
+        return "its value returns to the job"
+    if row.kind == Kind.BACKOFF:
+        return "the step gets its attempts back"
+    return "may repeat" if row.kind in (Kind.STEP, Kind.JOIN) else "waits again"

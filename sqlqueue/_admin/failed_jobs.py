@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import builtins
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any, TypedDict, Unpack
@@ -19,9 +19,9 @@ from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed
-from .._lifecycle.rewinding import rewind_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
+from .changed_retries import ChangedRetries, RetryChanges
 from .failed_queries import (
     Conditions,
     FailedGroup,
@@ -71,7 +71,10 @@ class FailedJobs:
     one or several.
     """
 
-    def __init__(self, database: QueueDatabase, warn: Callable[[str], None] | None = None) -> None:
+    def __init__(
+        self, database: QueueDatabase, changed_retries: ChangedRetries, warn: Callable[[str], None] | None = None
+    ) -> None:
+        self._changed_retries = changed_retries
         self._warn = warn or partial(log.warning, "%s")
         self._database = database
         self._tables = database.tables
@@ -116,6 +119,8 @@ class FailedJobs:
         rate: float | None = None,
         skip_cancelled: bool = False,
         from_step: str | None = None,
+        arguments: Mapping[str, Any] | None = None,
+        unset: Collection[str] = (),
         **filters: Unpack[FailedFilters],
     ) -> int:
         """
@@ -130,20 +135,27 @@ class FailedJobs:
             skip_cancelled: do not retry cancelled jobs, even if `id` names them.
             from_step: forget this step of one job, all that began later, and its checkpoint. Their effects may repeat,
                 and no compensation is undone. A signal's timeout stays, and values that were taken return to the job.
+            arguments: new values for some arguments of one job, by name. They are checked and encrypted as at a push,
+                so this process needs the job's code. The job keeps its other arguments, its steps, chain and batch.
+            unset: the names of arguments to remove from one job.
 
         Raises:
             OptionError: not exactly one of `id`, filters and `all`; or `from_step` is not a stored step of one job.
+            ArgumentError: the changed arguments do not fit the job. Like any refusal, this changes nothing.
+            UnknownJob: the arguments cannot be checked, because the job is not registered in this process.
             StepError: `from_step` would forget a join whose children are unfinished.
         """
         if rate is not None and not (isinstance(rate, int | float) and rate > 0):
             raise OptionError("rate must be a number above 0")
         if rate is not None and rate < MIN_RATE:
             raise OptionError("rate must allow at least one job a year")
-        if from_step is not None:
+        changes = RetryChanges(arguments={} if arguments is None else arguments, unset=unset, from_step=from_step)
+        if from_step is not None or changes.changes_arguments:
             given = [*id] if isinstance(id, Iterable) and not isinstance(id, str | bytes) else [id]
             if id is None or len(given) != 1 or all or self._matching(filters):
-                raise OptionError("from_step is about one job: give exactly one id, and neither filters nor all=True")
-            return self._rewind(_valid_ids(given), from_step, skip_cancelled=skip_cancelled)
+                option = "from_step" if from_step is not None else "arguments" if arguments else "unset"
+                raise OptionError(f"{option} is about one job: give exactly one id, and neither filters nor all=True")
+            return self._retry_changed(_valid_ids(given), changes, skip_cancelled=skip_cancelled)
         retried = 0
         groups = self._selected(id, all, filters)
         if skip_cancelled:
@@ -182,15 +194,16 @@ class FailedJobs:
             self._warn(describe_replay(replayed, self._database.shard))
         return count
 
-    def _rewind(self, ids: Sequence[int], name: str, *, skip_cancelled: bool) -> int:
+    def _retry_changed(self, ids: Sequence[int], changes: RetryChanges, *, skip_cancelled: bool) -> int:
         if not ids or (skip_cancelled and not self._without_cancelled(ids)):
             return 0
         (id,) = ids
-        rewind = self._database.write(partial(rewind_failed, tables=self._tables, id=id, name=name))
-        if rewind is None:
+        if (plan := self._changed_retries.retry(id, changes)) is None:
             return 0
-        log.info("manual retry of failed job %d from its step %r", id, name)
-        if rewind.has_checkpoint:
+        log.info("manual retry of failed job %d %s", id, changes.describe())
+        if plan.warning is not None:
+            self._warn(plan.warning)
+        if plan.rewind is not None and plan.rewind.has_checkpoint:
             log.warning("job %d starts without its checkpoint, so its work outside steps repeats", id)
         return 1
 

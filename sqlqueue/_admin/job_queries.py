@@ -79,6 +79,10 @@ class JobInfo:
     followed_by: tuple[str, ...]
     """The names of the jobs that follow in its chain."""
     fair_by: str | None = None
+    waits_for: str | None = None
+    """A few words for what it waits for, unless that is only its due time or a worker."""
+    task_id: str | None = None
+    """The id that Celery or Dramatiq has for a task."""
 
 
 def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:

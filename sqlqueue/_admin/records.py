@@ -13,7 +13,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import from_json, without_reserved
+from .._arguments.serialization import HIDDEN, from_json, without_reserved
 from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
 from .._driver.states import Reservation
@@ -29,8 +29,18 @@ from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
 from .states import FINISHED, is_kept, state_of
 from .step_queries import StepInfo
+from .task_details import result_location, task_id_of
 
-__all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "start_of", "visible_arguments"]
+__all__ = [
+    "JobRecord",
+    "job_tables",
+    "may_show_values",
+    "read_job",
+    "record_of",
+    "select_records",
+    "start_of",
+    "visible_arguments",
+]
 
 SHOWN_AS_STORED = (
     "id",
@@ -98,6 +108,16 @@ class JobRecord:
     """Its steps and waits, oldest first. Only `Queue.lookup` fills this in."""
     has_checkpoint: bool = False
     """A run has stored a cursor. Its attempts may still be 0, if it was released."""
+    waits_for: str | None = None
+    """A few words for what a delayed or blocked job waits for, unless that is only its due time."""
+    waits: tuple[StepInfo, ...] = field(default=(), repr=False)
+    """The open waits of a job that is suspended in its handler, oldest first."""
+    parent: int | None = None
+    """The job whose `join` has pushed it. Only `Queue.lookup` fills this in."""
+    task_id: str | None = None
+    """The id that Celery or Dramatiq has for a task."""
+    result_location: str | None = None
+    """For a task, a phrase that says where its library stores the result."""
 
     @property
     def seconds(self) -> float | None:
@@ -148,7 +168,7 @@ def read_job(connection: sa.Connection, tables: Tables, id: int) -> sa.RowMappin
     return None
 
 
-def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
+def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobRecord:
     """
     Describe a row of `select_records`. Damaged rows are described as far as they can be read.
     """
@@ -161,6 +181,7 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
     worker = row.get("worker", reservation.holder)
     if reservation.lease_end is None and str(worker).startswith(WAIT_MARKS):
         worker = None
+    task_id = task_id_of(row, registry, shard)
     return JobRecord(
         **same,
         name=str(row["name"]),
@@ -180,6 +201,8 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
         headers=_headers(row["headers"]),
         followed_by=_following(row.get("chain")),
         has_checkpoint=CHECKPOINT.name in _headers(row["headers"]),
+        task_id=task_id,
+        result_location=result_location(row, registry, task_id),
     )
 
 
@@ -196,6 +219,13 @@ def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON]
     except SqlQueueError:
         return None
     return redacted(arguments, signature.may_show)
+
+
+def may_show_values(job: JobRecord, registry: Registry) -> bool:
+    """
+    Whether the job is known not to be sensitive, so that what it has computed from its arguments may be shown.
+    """
+    return job.arguments is not None and HIDDEN not in job.arguments.values() and not registry.is_sensitive(job.name)
 
 
 def _headers(text: str | None) -> dict[str, str]:

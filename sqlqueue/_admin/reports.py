@@ -7,6 +7,7 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import sqlalchemy as sa
 
@@ -19,12 +20,13 @@ from .._driver.states import has_lease
 from .._finished.statistics import JobStats, read_job_stats
 from .._jobs.backoff import seconds
 from .._jobs.options import Key, check_id, check_integer, check_queue_name
-from .._jobs.own_headers import STEPS
+from .._jobs.own_headers import CHILD, STEPS
 from .._jobs.registry import Registry
+from .._steps.children import parent_of
 from ..errors import ArgumentError
 from .job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .polling import poll_intervals
-from .records import JobRecord, read_job, record_of, visible_arguments
+from .records import JobRecord, may_show_values, read_job, visible_arguments
 from .search import JobFilter, Search
 from .states import QUEUED, QUEUED_FILTERS, check_state, in_state
 from .step_queries import SignalInfo, list_steps, untaken_signals
@@ -57,7 +59,7 @@ class Reports:
         One job that has not ended, or None.
         """
         row = self._row(id)
-        return info_of(row, record_of(row, self._registry)) if row is not None and row["state"] in QUEUED else None
+        return info_of(row, self._record(row)) if row is not None and row["state"] in QUEUED else None
 
     def lookup(self, id: int) -> JobRecord | None:
         """
@@ -66,11 +68,25 @@ class Reports:
         if (row := self._row(id)) is None:
             return None
         self._registry.import_all()
-        job = record_of(row, self._registry)
+        job = self._record(row)
         tables = self._database.tables
         if f'"{STEPS.name}":' in str(row["headers"]):
-            job = replace(job, steps=self._database.read(lambda connection: list_steps(connection, tables, id)))
+            listing = partial(list_steps, tables=tables, job_id=id, shows_values=may_show_values(job, self._registry))
+            job = replace(job, steps=self._database.read(listing))
+        if f'"{CHILD.name}":' in str(row["headers"]) and job.batch is not None:
+            job = replace(job, parent=self._database.read(partial(parent_of, tables=tables, batch=job.batch)))
         return self._database.read(lambda connection: explain(connection, tables, row, job))
+
+    def _record(self, row: sa.RowMapping) -> JobRecord:
+        database = self._database
+        return Search(database.read, database.tables, self._registry, database.shard).describe([row])[0]
+
+    def record(self, id: int) -> JobRecord | None:
+        """
+        A job in any table as a list shows it. It does not import the application's jobs.
+        """
+        row = self._row(id)
+        return None if row is None else self._record(row)
 
     def untaken_signals(self, limit: int) -> list[SignalInfo]:
         check_integer(limit, "limit")
@@ -104,11 +120,12 @@ class Reports:
         check_id(id)
         return self._database.read(lambda connection: read_job(connection, self._database.tables, id))
 
-    def search(self) -> Search:
+    def search(self, *, visible_only: bool = False) -> Search:
         """
         A search without a time limit.
         """
-        return Search(reporting(self._database.read), self._database.tables, self._registry)
+        database = self._database
+        return Search(reporting(database.read), database.tables, self._registry, database.shard, visible_only)
 
     def find(
         self, *, queue: str | None, name: str | None, state: str | None, key: str | Key | None, limit: int
@@ -118,7 +135,9 @@ class Reports:
         """
         state = "queued" if state is None else check_state(state, QUEUED_FILTERS)
         wanted = JobFilter(state=state, queue=queue, name=name, key=key)
-        return [info_of(row, record_of(row, self._registry)) for row in self.search().newest_rows(wanted, limit)]
+        search = self.search()
+        rows = search.newest_rows(wanted, limit)
+        return list(map(info_of, rows, search.describe(rows)))
 
     def job_stats(self, since: datetime | None, queue: str | None) -> list[JobStats]:
         """

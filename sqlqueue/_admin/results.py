@@ -26,7 +26,7 @@ from .._jobs.registry import Registry
 from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 from .batch_queries import get_batch
 from .polling import poll_intervals
-from .records import read_job, record_of
+from .records import JobRecord, read_job, record_of
 from .states import QUEUED, is_kept
 
 __all__ = ["Results"]
@@ -79,10 +79,16 @@ class Results:
         if row["state"] in QUEUED:
             raise JobNotFinished(f"job {id} has not finished: it is {row['state']}")
         if row["state"] == "failed":
-            raise JobHasFailed(f"job {id} has failed ({row['reason']}): {record_of(row, self._registry).last_error}")
+            raise JobHasFailed(f"job {id} has failed ({row['reason']}): {self._record(row).last_error}")
         if row["state"] != "done":
             raise ResultNotKept(f"job {id} has no result: it was {row['state']}")
+        self._registry.import_all()
+        if (location := self._record(row).result_location) is not None:
+            raise ResultNotKept(f"job {id} is a task and is done. Its result is {location}")
         return self._restore(row)
+
+    def _record(self, row: sa.RowMapping) -> JobRecord:
+        return record_of(row, self._registry, self._database.shard)
 
     def of_batch(self, id: int | None, name: str | None) -> Iterator[Any]:
         """

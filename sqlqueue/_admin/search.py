@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -23,15 +23,21 @@ from .._database import by_primary_key, by_ready_index, now
 from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables
 from .._database.versions import require_v2, require_v3
+from .._driver.states import wait_mark, waits_for
 from .._jobs.failure import Reason
 from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
 from .._jobs.registry import Registry
+from .._jobs.steps import Kind
 from .._jobs.stored_keys import stored_key
+from .._jobs.task_ids import made_up_id
 from ..errors import ArgumentError, OptionError
 from .fair_keys import has_fair_key
 from .records import JobRecord, job_tables, record_of, select_records, start_of, visible_arguments
 from .search_terms import Term, check_search_text, name_contains
 from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept, state_of
+from .step_queries import jobs_with_key
+from .task_details import task_id_of
+from .wait_names import with_waits
 
 __all__ = ["MAX_ID", "JobFilter", "Search"]
 
@@ -64,6 +70,9 @@ class JobFilter:
     error: str | None = None
     error_class: str | None = None
     fair_by: str | None = None
+    among: Collection[int] | None = None
+    suspended_in: Collection[Kind] | None = None
+    """Only queued jobs match this."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "state", check_state(self.state))
@@ -126,18 +135,25 @@ class JobFilter:
             where.append(row.id.in_(holder))
         if self.fair_by is not None:
             where.append(has_fair_key(table, self.fair_by))
-        if self.error is not None:
-            in_class = row.error_class.icontains(self.error, autoescape=True)
-            in_message = row.error_message.icontains(self.error, autoescape=True)
-            where.append(in_class | in_message)
-        if self.error_class is not None:
-            where.append(row.error_class == (self.error_class or None))
+        where += self._error_conditions(table)
+        if self.among is not None:
+            where.append(row.id.in_(sorted(self.among)))
+        if self.suspended_in is not None:
+            where += [in_state(tables, "delayed"), waits_for(table).in_([*map(wait_mark, self.suspended_in)])]
         if self.state in QUEUED_FILTERS:
             where.append(in_state(tables, self.state))
         if self.state in FINISHED:
             where.append(row.state == self.state)
         where += [term.condition(table) for term in self.terms]
         return [*where, is_kept(tables)] if table is tables.finished else where
+
+    def _error_conditions(self, table: sa.Table) -> Iterator[sa.ColumnElement[bool]]:
+        if self.error is not None:
+            in_class = table.c.error_class.icontains(self.error, autoescape=True)
+            in_message = table.c.error_message.icontains(self.error, autoescape=True)
+            yield in_class | in_message
+        if self.error_class is not None:
+            yield table.c.error_class == (self.error_class or None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +165,7 @@ class Search:
     read: Run
     tables: Tables
     registry: Registry
+    shard: str | None
     visible_only: bool = False
     """Never match an argument that is not shown. Otherwise users of the dashboard could test guesses at it."""
 
@@ -164,7 +181,27 @@ class Search:
         """
         The matches with the highest ids.
         """
-        return [record_of(row, self.registry) for row in self.newest_rows(wanted, limit)]
+        return self.describe(self.newest_rows(wanted, limit))
+
+    def describe(self, rows: Sequence[sa.RowMapping]) -> list[JobRecord]:
+        """
+        The records of rows from `select_records`, with what each job waits for.
+        """
+        jobs = [record_of(row, self.registry, self.shard) for row in rows]
+        if not any(job.state in ("delayed", "retrying", "blocked") for job in jobs):
+            return jobs
+        return self.read(lambda connection: with_waits(connection, self.tables, rows, jobs))
+
+    def with_receivers(self, wanted: JobFilter) -> JobFilter:
+        """
+        Look up the jobs for which the terms of a filter are keys of signals or mailboxes.
+        """
+
+        def look_up(connection: sa.Connection) -> tuple[Term, ...]:
+            found = (jobs_with_key(connection, self.tables, term.text) if term.text else () for term in wanted.terms)
+            return tuple(replace(term, receivers=frozenset(ids)) for term, ids in zip(wanted.terms, found, strict=True))
+
+        return replace(wanted, terms=self.read(look_up)) if any(term.text for term in wanted.terms) else wanted
 
     def newest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
         """
@@ -210,16 +247,13 @@ class Search:
 
     def what_matched(self, row: sa.RowMapping, terms: Iterable[Term]) -> str:
         """
-        Why a row was found. It shows no value but those that were searched for.
+        Why a row was found, for the terms of `with_receivers`. It shows no value but those that were searched for.
         """
         found = []
         for term in terms:
-            if term.word == str(row["id"]):
-                found.append("id")
-            if term.word and term.word.lower() in str(row["name"]).lower():
-                found.append("name")
+            found += term.identifies(row, self._task_ids(row))
             for name, value in (self._arguments(row) or {}).items():
-                if replace(term, word=None).matches(0, "", {name: value}):
+                if term.occurs_in({name: value}):
                     found.append(f"{name}={term.values[0]}" if value in term.values else f"{term.values[0]} in {name}")
         return ", ".join(found)
 
@@ -248,7 +282,7 @@ class Search:
         return {row[0]: row[1] for row in connection.execute(query)}
 
     def _summaries(self, table: sa.Table, wanted: JobFilter) -> Iterator[sa.RowMapping]:
-        searched = table.c["name", "payload"] if wanted.terms else ()
+        searched = table.c["name", "payload", "ordered_by"] if wanted.terms else ()
         query = sa.select(table.c.id, state_of(self.tables, table).label("state"), *searched)
         return self._scan(query, table, wanted, MAX_ROWS_PER_READ, ascending=True)
 
@@ -258,12 +292,13 @@ class Search:
         """
         Find ids first, then read their rows: a scan is much slower if it has to carry all columns.
         """
+        wanted = self.with_receivers(wanted)
         id = table.c.id
         size = min(size, MAX_ROWS_PER_READ)
         order = id if ascending else id.desc()
         where = wanted.conditions(self.tables, table)
         finding = sa.select(id).where(*where)
-        if table is self.tables.jobs and wanted.key is None:
+        if table is self.tables.jobs and wanted.key is None and wanted.among is None:
             where = replace(wanted, queue=None).conditions(self.tables, table)
             if wanted.queue is not None:
                 # COALESCE keeps SQLite from sorting the queue's whole range of the claim index.
@@ -317,7 +352,13 @@ class Search:
 
     def _confirms(self, row: sa.RowMapping, terms: Iterable[Term]) -> bool:
         arguments = self._arguments(row)
-        return all(term.matches(row["id"], str(row["name"]), arguments) for term in terms)
+        return all(term.occurs_in(arguments) or term.identifies(row, self._task_ids(row)) for term in terms)
+
+    def _task_ids(self, row: sa.RowMapping) -> tuple[str | None, str]:
+        """
+        A made-up id proves itself, so it is found without the task's code.
+        """
+        return task_id_of(row, self.registry, self.shard), made_up_id(self.shard, str(row["name"]), row["id"])
 
 
 def _check_reason(reason: str, name: str) -> None:

@@ -1,5 +1,5 @@
 """
-Searching by argument.
+Searching by argument, name, id or key.
 
 LIKE finds candidates and Python confirms them: JSON functions would parse every row, and fail on a damaged one.
 """
@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 import sqlalchemy as sa
 
@@ -19,6 +20,8 @@ from .._arguments.json_codecs import JSON
 from .._arguments.serialization import Serializer, from_json
 from .._arguments.untyped import split
 from .._jobs.options import JOB_NAME
+from .._jobs.stored_keys import stored_order
+from .._jobs.task_ids import job_id_in
 from ..errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
@@ -27,6 +30,8 @@ MAX_LENGTH = 500
 MAX_TERMS = 10
 MAX_PATTERN = 1000  # SQLite refuses long LIKE patterns
 TOKEN = re.compile(r"""(?:([\w.-]+)\s*=\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))""")
+JOB_ID = re.compile(r"#?([0-9]{1,18})")
+NAME_WITH_TASK_ID = re.compile(r"[^\s\[\]]*\[([^\s\[\]]+)\][:,.]?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +40,36 @@ class Term:
     One term of a search.
 
     It matches if one of `values` occurs in a job's arguments at any depth, under `key` if there is one, or if `word` is
-    the job's id or a part of its name.
+    a part of the job's name, or if `text` identifies the job: as its id, its task's id or one of its keys.
     """
 
     key: str | None
     values: tuple[JSON, ...]
     word: str | None = None
+    text: str | None = None
+    """The whole term as it was typed, without quotes."""
+    receivers: frozenset[int] = frozenset()
+    """The jobs that `text` is the key of a signal or a mailbox for. A search looks them up first."""
+
+    @property
+    def id(self) -> int | None:
+        found = JOB_ID.fullmatch(self.text or "")
+        return int(found[1]) if found else None
+
+    @property
+    def task_id(self) -> str | None:
+        """
+        The word, or the id in it if it is written as in Celery's log: `shop.send[…]`.
+        """
+        found = NAME_WITH_TASK_ID.fullmatch(self.word or "")
+        return found[1] if found else self.word
+
+    @property
+    def job_ids(self) -> frozenset[int]:
+        """
+        The jobs that may match and can be read by their primary key.
+        """
+        return self.receivers.union(filter(None, (self.id, job_id_in(self.task_id or ""))))
 
     def condition(self, table: sa.Table) -> sa.ColumnElement[bool]:
         """
@@ -49,14 +78,16 @@ class Term:
         options = [self._in_payload(table.c.payload)]
         if self.word is not None:
             options.append(name_contains(table, self.word))
-            if re.fullmatch(r"[0-9]{1,18}", self.word):
-                options.append(table.c.id == int(self.word))
+        if self.task_id != self.word:  # otherwise the first option covers it
+            options.append(_has(table.c.payload, json.dumps(self.task_id)))
+        if self.text is not None:
+            options.append(table.c.ordered_by == stored_order(self.text))
+        if self.job_ids:
+            options.append(table.c.id.in_(sorted(self.job_ids)))
         return sa.or_(*options)
 
     def _in_payload(self, payload: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
-        def has(text: str) -> sa.ColumnElement[bool]:
-            return payload.like("%" + re.sub(r"[%_/]", r"/\g<0>", text[:MAX_PATTERN]) + "%", escape="/")
-
+        has = partial(_has, payload)
         key = [] if self.key is None else [has(json.dumps(self.key))]
         if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
             return sa.and_(sa.true(), *key)
@@ -72,15 +103,30 @@ class Term:
         quick = [has(shortest)] if all(shortest in text for text in texts) else []
         return sa.and_(*quick, *key, sa.or_(*whole))
 
-    def matches(self, id: int, name: str, arguments: dict[str, JSON] | None) -> bool:
-        if self.word is not None and (self.word.lower() in name.lower() or self.word == str(id)):
-            return True
+    def identifies(self, row: sa.RowMapping, task_ids: Collection[str | None]) -> list[str]:
+        """
+        What the term matches in a row, apart from its arguments.
+        """
+        found = {
+            "id": self.id == row["id"],
+            "task id": self.task_id is not None and self.task_id in task_ids,
+            "name": self.word is not None and self.word.lower() in str(row["name"]).lower(),
+            "key": row["id"] in self.receivers,
+            "ordered_by": self.text is not None and stored_order(self.text) == row["ordered_by"],
+        }
+        return [what for what, is_match in found.items() if is_match]
+
+    def occurs_in(self, arguments: dict[str, JSON] | None) -> bool:
         return any(
             value == wanted and isinstance(value, bool) == isinstance(wanted, bool)
             for key, value in _entries(arguments or {})
             if self.key in (None, key)
             for wanted in self.values
         )
+
+
+def _has(payload: sa.ColumnElement[str], text: str) -> sa.ColumnElement[bool]:
+    return payload.like("%" + re.sub(r"[%_/]", r"/\g<0>", text[:MAX_PATTERN]) + "%", escape="/")
 
 
 def name_contains(table: sa.Table, part: str) -> sa.ColumnElement[bool]:
@@ -102,7 +148,8 @@ def parse_search(text: str) -> tuple[Term, ...]:
         values: tuple[JSON, ...] = (word,)
         with suppress(ArgumentError):  # 4711 finds both the number and the string
             values += (from_json(f'{{"value":{bare}}}')["value"],)
-        terms.append(Term(key or None, values, None if key else word or None))
+        whole = f"{key}={word}" if key else word
+        terms.append(Term(key or None, values, None if key else word or None, whole or None))
     if len(terms) > MAX_TERMS:
         raise OptionError(f"search must have at most {MAX_TERMS} words")
     return tuple(terms)

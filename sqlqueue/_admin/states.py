@@ -11,9 +11,8 @@ import sqlalchemy as sa
 
 from .._database import now
 from .._database.schema import FAR, Tables, built_once
-from .._driver.states import has_lease, is_parked, wait_mark, waits_for
+from .._driver.states import SUSPENSIONS, has_lease, is_parked, waits_for
 from .._finished.expiry import TOMBSTONE
-from .._jobs.steps import Kind
 from ..errors import OptionError
 
 __all__ = [
@@ -55,8 +54,7 @@ def backs_off(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
     """
     Whether a job that is due later waits for a retry. A suspended job does not, even if it has used attempts.
     """
-    marks = [wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN, Kind.BACKOFF)]
-    return sa.and_(jobs.c.attempts > 0, waits_for(jobs).is_(None) | waits_for(jobs).not_in(marks))
+    return sa.and_(jobs.c.attempts > 0, waits_for(jobs).is_(None) | waits_for(jobs).not_in(SUSPENSIONS))
 
 
 @built_once

@@ -5,20 +5,27 @@ Reports on the steps of a job, and on the signals that no job has taken.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import HIDDEN, read_value
+from .._database import in_groups
+from .._database.schema import Query, Tables
 from .._database.versions import has_v4
 from .._jobs.failure import one_line
 from .._jobs.steps import Kind
 from .._steps.mailboxes import kind_of_row
-from .._steps.records import split_name
-from .._steps.signals import SENT, is_in_force, read_name
+from .._steps.records import SECRET, WAITING, split_name
+from .._steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
+from ..errors import ArgumentError
 
-__all__ = ["SignalInfo", "StepInfo", "list_steps", "untaken_signals"]
+__all__ = ["SignalInfo", "StepInfo", "jobs_with_key", "list_steps", "open_waits", "untaken_signals"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +52,11 @@ class StepInfo:
     error: str | None
     mailbox: str | None = None
     """The key of a receive."""
+    result: JSON = field(default=None, repr=False)
+    """
+    What a step has returned, what a wait has received, or the results of a join's children, as JSON values. It is
+    `"(sensitive)"` if the job is sensitive, or if this process lacks its code and cannot tell.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,21 +74,77 @@ class SignalInfo:
     """`signal` or `mailbox`."""
 
 
-def list_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[StepInfo, ...]:
+def list_steps(connection: sa.Connection, tables: Tables, job_id: int, *, shows_values: bool) -> tuple[StepInfo, ...]:
     """
-    List a job's steps, the oldest first.
+    List a job's steps with their results, the oldest first.
     """
     steps = tables.steps.c
-    columns = steps["name", "kind", "state", "error", "started_at", "ended_at", "due_at"]
-    query = sa.select(*columns, steps.batch_id.label("batch"))
-    query = query.where(steps.job_id == job_id, steps.kind != Kind.CHILD.value).order_by(steps.id)
-    rows = connection.execute(query).mappings() if has_v4(connection, tables) else ()
-    return tuple(map(_step_info, rows))
+    query = _reading(tables).add_columns(steps.result, steps.member).where(steps.job_id == job_id)
+    rows = connection.execute(query).all() if has_v4(connection, tables) else ()
+    # A step with a `Sensitive` parameter has made the job sensitive.
+    shows_values = shows_values and not any(row.member == -SECRET for row in rows)
+    children: defaultdict[int, list[JSON]] = defaultdict(list)
+    for row in sorted((row for row in rows if row.kind == Kind.CHILD), key=lambda row: row.member or 0):
+        children[row.batch_id].append(_value(row.result))
+    found = []
+    for row in rows:
+        if row.kind != Kind.CHILD:
+            is_ended_join = row.kind == Kind.JOIN and row.ended_at is not None
+            result = children[row.batch_id] if is_ended_join else _value(row.result)
+            found.append(_step_info(row, result if shows_values or result is None else HIDDEN))
+    return tuple(found)
 
 
-def _step_info(row: sa.RowMapping) -> StepInfo:
-    name, mailbox = split_name(row["name"])
-    return StepInfo(**{**row, "name": name, "mailbox": mailbox, "error": _error(row["kind"], row["error"])})
+def open_waits(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]) -> dict[int, tuple[StepInfo, ...]]:
+    """
+    The waits that have not ended, oldest first, by job id.
+    """
+    steps = tables.steps.c
+    query = _reading(tables).where(steps.state == WAITING, steps.kind != Kind.CHILD.value)
+    found: defaultdict[int, list[StepInfo]] = defaultdict(list)
+    for ids in in_groups(job_ids) if job_ids and has_v4(connection, tables) else ():
+        for row in connection.execute(query.where(steps.job_id.in_(ids))):
+            found[row.job_id].append(_step_info(row, None))
+    return {id: tuple(waits) for id, waits in found.items()}
+
+
+def jobs_with_key(connection: sa.Connection, tables: Tables, key: str) -> set[int]:
+    """
+    The jobs that wait for this key of a signal or a mailbox, or did so before the key expired.
+    """
+    signals = tables.signals.c
+    query = sa.select(signals.job_id).where(signals.key.in_((signal_key(key), mailbox_key(key))))
+    return set(filter(None, connection.scalars(query))) if has_v4(connection, tables) else set()
+
+
+def _reading(tables: Tables) -> Query:
+    steps = tables.steps.c
+    columns = steps["job_id", "name", "kind", "state", "error", "batch_id", "started_at", "ended_at", "due_at"]
+    return sa.select(*columns).order_by(steps.id)
+
+
+def _step_info(row: sa.Row[Any], result: JSON) -> StepInfo:
+    name, mailbox = split_name(row.name)
+    return StepInfo(
+        name=name,
+        kind=row.kind,
+        state=row.state,
+        started_at=row.started_at,
+        ended_at=row.ended_at,
+        due_at=row.due_at,
+        batch=row.batch_id,
+        error=_error(row.kind, row.error),
+        mailbox=mailbox,
+        result=result,
+    )
+
+
+def _value(text: str | None) -> JSON:
+    try:
+        value: JSON = read_value(text or "null", "result", as_json=True)
+    except ArgumentError:  # a damaged row
+        return text
+    return value
 
 
 def untaken_signals(connection: sa.Connection, tables: Tables, limit: int) -> list[SignalInfo]:

@@ -12,7 +12,6 @@ from .._arguments.serialization import HIDDEN
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables
 from .._driver.states import Reservation
-from .._jobs.steps import Kind
 from .._waiting.gates import find_blockers
 from .._workflows.nesting import stopped_batches
 from .display import describe_wait
@@ -63,7 +62,7 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
         return None if is_blocked else "it is parked, and waits for another job to end"
     until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"
     if kind == "wait":
-        waits = [describe_wait(step) for step in job.steps if what in tuple(Kind) and step.ended_at is None]
+        waits = [describe_wait(step) for step in job.waits]
         more = f", and has {len(waits) - MAX_WAITS:,} more waits" if len(waits) > MAX_WAITS else ""
         return f"it {', and '.join(waits[-MAX_WAITS:])}{more}" if waits else f"a {what} holds it back until {until}"
     if job.state == "retrying":

@@ -23,6 +23,7 @@ __all__ = [
     "StoredTask",
     "arguments_only",
     "ended",
+    "kept_entry",
     "native_call",
     "open_entry",
     "read_task",
@@ -117,6 +118,14 @@ def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
     """
     entry = task_entry(payload)
     return entry if entry is not None and "ending" not in entry else None
+
+
+def kept_entry(payload: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    The reserved part of a kept task's payload: only what finds the task by its id. A task without a message has no id.
+    """
+    entry = task_entry(payload) or {}
+    return {RESERVED: {TASK: {name: entry[name] for name in ("library", "id") if name in entry}}}
 
 
 def ended(payload: Mapping[str, Any], ending: Mapping[str, Any]) -> str:

@@ -29,6 +29,7 @@ __all__ = [
     "delete_failed",
     "erase_checkpoint",
     "failed_tokens",
+    "store_arguments",
 ]
 
 HELD_KEY_UNTIL_STARTED = ":until-started"
@@ -121,6 +122,13 @@ def erase_checkpoint(connection: sa.Connection, tables: Tables, id: int) -> None
     headers = {name: value for name, value in from_json(stored).items() if name != CHECKPOINT.name}
     update = sa.update(tables.failed).where(failed.id == id)
     connection.execute(update.values(checkpoint=None, headers=to_json(headers)))
+
+
+def store_arguments(connection: sa.Connection, tables: Tables, id: int, columns: Mapping[str, str | None]) -> None:
+    """
+    Overwrite the payload and the unique key of a failed job that this transaction has locked.
+    """
+    connection.execute(sa.update(tables.failed).where(tables.failed.c.id == id), dict(columns))
 
 
 @built_once

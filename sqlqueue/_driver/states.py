@@ -26,11 +26,13 @@ import sqlalchemy as sa
 
 from .._database import Database, by_primary_key, database_of, has_steps, now
 from .._database.schema import FAR, Query, Tables, built_once
+from .._jobs.steps import Kind
 
 __all__ = [
     "ABANDONED",
     "FENCE",
     "PARKED",
+    "SUSPENSIONS",
     "WAIT_PREFIX",
     "Reservation",
     "fence",
@@ -55,6 +57,8 @@ ABANDONED = "abandoned"
 PARKED = datetime(9900, 1, 1, tzinfo=UTC)
 """When parked jobs are due. No push can choose such a time."""
 WAIT_PREFIX = "wait:"
+SUSPENSIONS = tuple(f"{WAIT_PREFIX}{kind}" for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN, Kind.BACKOFF))
+"""The marks of jobs that wait inside their handlers."""
 
 
 # --- the fence --------------------------------------------------------------------------------------------------------

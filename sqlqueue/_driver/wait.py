@@ -12,12 +12,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, in_groups, now, wake_workers
+from .._database import Database, database_of, has_steps, in_groups, now, wake_workers
 from .._database.schema import FAR, Query, Tables, built_once
 from .._jobs.steps import Kind
 from .states import ABANDONED, PARKED, has_lease, is_parked, is_unstarted, old_position, wait_mark
 
-__all__ = ["make_due", "make_new_jobs_due", "mark_abandoned", "park", "unpark", "wake_suspended"]
+__all__ = ["lock_delayed", "make_due", "make_new_jobs_due", "mark_abandoned", "park", "unpark", "wake_suspended"]
 
 
 def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None, Iterable[int]]) -> None:
@@ -67,18 +67,29 @@ def wake_suspended(connection: sa.Connection, tables: Tables, id: int, kind: Kin
     return _announce(connection, tables, id)
 
 
-def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
+def lock_delayed(connection: sa.Connection, tables: Tables, id: int) -> sa.Row[Any] | None:
     """
-    Make a delayed or suspended job due now. Returns False for any other job.
+    Lock a delayed or suspended job. Returns its `mark` and whether it `has_steps`, or None for any other job.
     """
     jobs = tables.jobs.c
     is_delayed = sa.and_(~has_lease(tables.jobs), jobs.available_at > now(), jobs.available_at < FAR)
+    query = sa.select(jobs.reserved_by.label("mark"), has_steps(tables.jobs).label("has_steps")).where(is_delayed)
+    # Look first, because InnoDB would wait for the lock of a running job before it tests the condition.
+    if connection.execute(query.where(jobs.id == id)).first() is None:
+        return None
+    locking = database_of(connection.dialect).lock_by_key(query, tables.jobs, wait=True)
+    return connection.execute(locking, {"ids": [id]}).first()
+
+
+def make_due(connection: sa.Connection, tables: Tables, id: int) -> None:
+    """
+    Make a job from `lock_delayed` due now.
+    """
+    jobs = tables.jobs.c
     due_at = sa.case((jobs.due_at > now(), now()), else_=jobs.due_at)
-    statement = sa.update(tables.jobs).where(jobs.id == id, is_delayed)
-    if not connection.execute(statement.values(available_at=now(), due_at=due_at, reserved_by=None)).rowcount:
-        return False
+    statement = sa.update(tables.jobs).where(jobs.id == id)
+    connection.execute(statement.values(available_at=now(), due_at=due_at, reserved_by=None))
     _announce(connection, tables, id)
-    return True
 
 
 def make_new_jobs_due(connection: sa.Connection, tables: Tables, skip: Collection[int]) -> None:

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import HIDDEN, from_json, to_json, without_reserved, write_value
+from .._arguments.task_payloads import kept_entry, task_entry
 from .._database import Database, after, database_of, microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
@@ -94,14 +95,17 @@ def _redacted_payloads(
     Any argument that this code does not know may be one.
     """
     may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
-    ids = [job.id for job in group if job.delivery is None or not all(map(may_show, job.delivery.payload))]
+    is_task = registry.is_task(group[0].name)
+    ids = [job.id for job in group if is_task or job.delivery is None or not all(map(may_show, job.delivery.payload))]
     if not ids:
         return {}
     jobs = tables.jobs.c
     payloads = {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))):
         try:
-            payloads[row.id] = to_json(redacted(from_json(row.payload), may_show))
+            payload = from_json(row.payload)
+            entry = kept_entry(payload) if is_task or task_entry(payload) else {}
+            payloads[row.id] = to_json(entry | redacted(payload, may_show))
         except (ArgumentError, ValueError):
             payloads[row.id] = "{}"
     return payloads

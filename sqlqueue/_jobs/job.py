@@ -256,7 +256,7 @@ class Job(Generic[P, R_co]):
                 returns the job). Then a push while the job runs makes another job. A job that has started and is
                 retried has no key any more.
             unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done
-                before.
+                before. Like `unique_until` and `on_conflict`, it needs `unique`.
             on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A queued job is changed into this one
                 and keeps its id. If it has started, this job waits behind it and takes the key.
             max_delay: with `"replace"` and a `delay`, the job is due at most this long after its first push, however

@@ -122,6 +122,18 @@ class Signature:
             self.resolve()
         return self._sensitive
 
+    @property
+    def names(self) -> tuple[str, ...]:
+        """
+        The keys under which a payload stores the parameters, apart from `**kwargs`.
+        """
+        self.resolve()
+        return tuple(self._serializers)
+
+    def takes(self, name: str) -> bool:
+        self.resolve()
+        return self._serializer_of(name) is not None
+
     def may_show(self, name: str) -> bool:
         """
         Whether this entry of a payload may be displayed. An unknown argument is hidden, as it may have been sensitive.
@@ -190,6 +202,32 @@ class Signature:
         if given.keys() != serializers.keys():
             serializers = self._serializers_for(given)
         return {name: serializers[name].encode(value) for name, value in given.items()}
+
+    def serializer_for(self, name: str) -> Serializer:
+        """
+        The serializer of one entry of a payload. The signature must be resolved.
+
+        Raises:
+            ArgumentError: the function takes no such argument.
+        """
+        if (serializer := self._serializer_of(name)) is None:
+            raise ArgumentError(f"{self._name}() has no parameter {shown_name(name)}")
+        return serializer
+
+    def check_call(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        """
+        Check the number and the names of arguments, but not their values. The signature must be resolved.
+
+        Raises:
+            ArgumentError: an argument is unknown, missing or given twice.
+        """
+        self.check_names(self._by_name(args, kwargs))
+
+    def check_names(self, payload: Mapping[str, Any]) -> None:
+        """
+        `check_call` for the arguments of a payload.
+        """
+        self._serializers_for(payload)
 
     def _by_name(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         given = dict(zip(self.positional, args, strict=False))
@@ -318,11 +356,7 @@ class Signature:
         """
         serializers = self._serializers
         if not given.keys() <= serializers.keys():
-            serializers = {}
-            for name in given:
-                if (serializer := self._serializer_of(name)) is None:
-                    raise ArgumentError(f"{self._name}() has no parameter {shown_name(name)}")
-                serializers[name] = serializer
+            serializers = {name: self.serializer_for(name) for name in given}
         if not self.required <= given.keys():
             missing = next(name for name in self._serializers if name in self.required and name not in given)
             raise ArgumentError(f"{self._name}() is missing the argument {shown_name(missing)}")

@@ -11,13 +11,14 @@ from inspect import Parameter
 from typing import Annotated, Any, Literal, NamedTuple, Protocol
 
 from .._arguments.annotations import parts_of
+from .._arguments.json_codecs import JSON
 from .._arguments.serialization import REST, Sensitive
 from .._arguments.task_payloads import StoredTask, read_task
 from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
 from .signature import Signature
 
-__all__ = ["ADAPTER_JOBS", "Interrupted", "Library", "Process", "Task", "entering"]
+__all__ = ["ADAPTER_JOBS", "Interrupted", "Library", "Process", "Task", "TaskHooks", "entering", "may_shift_arguments"]
 
 ADAPTER_JOBS = ("sqlqueue.celery.", "sqlqueue.dramatiq.")
 """How the names of the adapters' own jobs begin."""
@@ -89,6 +90,27 @@ class Library(Protocol):
         """
 
 
+class TaskHooks(Protocol):
+    """
+    What only a task's library can tell the tools of an operator.
+    """
+
+    def locate_result(self, task_id: str | None, /) -> str:
+        """
+        A phrase that says where the task's result is stored, or why it is not.
+        """
+
+    def encode(self, value: object, /) -> JSON:
+        """
+        An argument in the library's JSON. It raises whatever the library does.
+        """
+
+    def after_change(self, message: dict[str, Any], /) -> dict[str, Any]:
+        """
+        The rest of a message whose arguments have been changed.
+        """
+
+
 @contextmanager
 def entering(managers: Iterable[AbstractContextManager[object]]) -> Iterator[None]:
     with ExitStack() as stack:
@@ -152,6 +174,8 @@ class Task(Job[..., Any]):
     _signature_type = TaskSignature
     signature: TaskSignature
     library: str = ""
+    hooks: TaskHooks | None = None
+    """None for the adapters' own jobs."""
     is_wrapped: bool = False
     """Application code runs between the message and the function."""
     is_repeated_after_crash: bool = True
@@ -169,3 +193,10 @@ class Task(Job[..., Any]):
     ) -> None:
         super().__init__(pusher, function, name, row, code)
         self.signature.run = run
+
+
+def may_shift_arguments(job: Job[..., Any]) -> bool:
+    """
+    Whether a wrapper may add or remove arguments between a message and the job's function.
+    """
+    return hasattr(job.function, "__wrapped__") or (isinstance(job, Task) and job.is_wrapped)

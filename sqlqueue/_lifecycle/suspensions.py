@@ -15,15 +15,16 @@ import sqlalchemy as sa
 from .._database import database_of
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.schema import Tables
-from .._driver.states import has_lease
-from .._driver.wait import wake_suspended
+from .._driver.states import SUSPENSIONS, has_lease
+from .._driver.wait import lock_delayed, make_due, wake_suspended
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import Suspension
 from .._jobs.steps import Kind
 from .._steps.children import parents_of, unfinished_batches
+from .._steps.records import end_waits_now
 from .._steps.signals import WAITING, lock_waits
 
-__all__ = ["suspension_delays", "wake_parents", "wake_receiver"]
+__all__ = ["run_now", "suspension_delays", "wake_parents", "wake_receiver"]
 
 LOCKED_SIGNAL_DELAY = 0.5
 """Seconds until a job checks again whether the open transaction of a sender has ended."""
@@ -76,3 +77,20 @@ def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[in
         for id in connection.scalars(locking, {"ids": ids}).all():
             if wake_suspended(connection, tables, id, Kind.JOIN) is None:
                 wake_suspended(connection, tables, id, Kind.SIGNAL)  # the mark of a job that waits for both
+
+
+def run_now(connection: sa.Connection, tables: Tables, id: int, *, skips_sleep: bool) -> bool:
+    """
+    End the delay of a job, or the backoff of the job or its steps. Returns False if that would not let it go on.
+
+    Args:
+        skips_sleep: also end the sleeps that the job is in.
+    """
+    if (job := lock_delayed(connection, tables, id)) is None:
+        return False
+    if job.has_steps:
+        ended = end_waits_now(connection, tables, id, (Kind.BACKOFF, Kind.SLEEP) if skips_sleep else (Kind.BACKOFF,))
+        if job.mark in SUSPENSIONS and not ended:  # it would only be suspended again
+            return False
+    make_due(connection, tables, id)
+    return True

@@ -24,6 +24,7 @@ __all__ = [
     "BATCH_PREFIX",
     "insert_children",
     "open_joins",
+    "parent_of",
     "parents_of",
     "read_children",
     "record_children",
@@ -96,6 +97,15 @@ def parents_of(connection: sa.Connection, tables: Tables, batches: Sequence[int]
     steps = tables.steps.c
     query = sa.select(steps.job_id).where(steps.member == 0, steps.batch_id.in_(batches))
     return connection.scalars(query).all() if has_v4(connection, tables) else ()
+
+
+def parent_of(connection: sa.Connection, tables: Tables, batch: int) -> int | None:
+    """
+    The job whose join has pushed this batch, whether it still waits or not.
+    """
+    steps = tables.steps.c
+    query = sa.select(steps.job_id).where(steps.member == 1, steps.batch_id == batch)
+    return connection.scalar(query) if has_v4(connection, tables) else None
 
 
 def open_joins(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]) -> Sequence[int]:

@@ -2,7 +2,7 @@
 The steps of a job, one row each. A job that has any is marked by a header, so no other job reads this table.
 
 Two columns have a second use, which release 0.5 ignores. The `name` of a receive is followed by a tab and the key of
-its mailbox. A negative `member` is a checksum of a step's arguments, or `OUTLASTED`.
+its mailbox. A negative `member` is a checksum of a step's arguments, `SECRET` or `OUTLASTED`.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ __all__ = [
     "FAILED",
     "OUTLASTED",
     "RETURNED",
+    "SECRET",
     "TIMED_OUT",
     "UNTYPED",
     "WAITING",
@@ -32,6 +33,7 @@ __all__ = [
     "delete_rows",
     "delete_steps",
     "end_step",
+    "end_waits_now",
     "find_namesakes",
     "insert_step",
     "load_steps",
@@ -53,6 +55,8 @@ RETURNED = "returned"
 
 OUTLASTED = -1
 """The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
+SECRET = 1_000_000
+"""In place of the checksum of a step that has ended in a sensitive run. It is above all checksums."""
 
 NAMESAKES = (
     "SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id), {now}"
@@ -195,6 +199,20 @@ def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:
     values = {"row": step.id, "state": step.state, "result": step.result, "error": step.error}
     connection.execute(_ending(tables), values)
     return step
+
+
+def end_waits_now(connection: sa.Connection, tables: Tables, job_id: int, kinds: Collection[Kind]) -> int:
+    """
+    Let the open waits of these kinds end when the job runs next. Returns how many there are. The job must be locked.
+    """
+    if not has_v4(connection, tables):
+        return 0
+    steps = tables.steps.c
+    is_open = (steps.job_id == job_id, steps.state == WAITING, steps.kind.in_([*map(str, kinds)]))
+    rows = [{"row": id} for id in connection.scalars(sa.select(steps.id).where(*is_open))]
+    if rows:
+        connection.execute(sa.update(tables.steps).where(steps.id == sa.bindparam("row")).values(due_at=now()), rows)
+    return len(rows)
 
 
 def set_start(connection: sa.Connection, tables: Tables, step: Step) -> Step:

@@ -21,7 +21,7 @@ from .._jobs.job import BoundJob, Pushed
 from .._jobs.options import PushOptions, check_shard_name, read_options
 from .._jobs.outcomes import Resent, Rewrite, Status
 from .._jobs.session_types import AnySession
-from .._jobs.tasks import Library, Task
+from .._jobs.tasks import Library, Task, may_shift_arguments
 from .._lifecycle.notices import NOTICE_NAMES, notice_of
 from .._producer.pusher import Pusher, SizedJob
 from .._queue import Queue, parts_of
@@ -175,9 +175,7 @@ class Bridge:
         if not self._registry.knows(name):
             return ()
         job = self._registry.find(name)
-        # A wrapper may add or remove arguments.
-        may_shift = hasattr(job.function, "__wrapped__") or (isinstance(job, Task) and job.is_wrapped)
-        return () if job.signature.sensitive and may_shift else job.signature.positional
+        return () if job.signature.sensitive and may_shift_arguments(job) else job.signature.positional
 
     def resend(
         self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import math
 import threading
-import uuid
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
@@ -16,6 +15,7 @@ from .._database import DATABASE_ERRORS
 from .._driver.failed import failed_tokens
 from .._jobs.context import current_run
 from .._jobs.outcomes import Resent
+from .._jobs.task_ids import made_up_id
 from .._runs.handler_run import HandlerRun
 
 __all__ = ["Shared", "TaskRun", "current_task"]
@@ -55,7 +55,7 @@ class TaskRun:
         """
         A task id for a job that has no message. It is the same for each attempt.
         """
-        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.run.host.shard}/{self.delivery.name}/{self.delivery.id}"))
+        return made_up_id(self.run.host.shard, self.delivery.name, self.delivery.id)
 
     def has_failed_meanwhile(self) -> bool:
         """

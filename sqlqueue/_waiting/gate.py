@@ -181,6 +181,13 @@ class Gate(ABC):
         Keys with `holds` need none.
         """
 
+    @staticmethod
+    @abstractmethod
+    def name_of(awaited: str | None) -> str | None:
+        """
+        A few words for what a parked job waits for, if that is a gate of this kind.
+        """
+
     @abstractmethod
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         """

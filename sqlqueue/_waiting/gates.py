@@ -22,7 +22,16 @@ from .snapshots import SnapshotWatch
 from .throttles import Throttles
 from .turns import Turns
 
-__all__ = ["GATES", "WAIT_MARKS", "concerns_each_worker", "find_blockers", "may_last", "rivals_of", "stalled_keys"]
+__all__ = [
+    "GATES",
+    "WAIT_MARKS",
+    "concerns_each_worker",
+    "find_blockers",
+    "may_last",
+    "name_of_gate",
+    "rivals_of",
+    "stalled_keys",
+]
 
 GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacements, Turns, Limits)}
 """In the order in which they are locked."""
@@ -59,6 +68,10 @@ def may_last(key: Key) -> bool:
 def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
     ((kind, _),) = keys_of(member)
     return GATES[kind].rivals(connection, tables, member)
+
+
+def name_of_gate(awaited: str | None) -> str:
+    return next(filter(None, (gate.name_of(awaited) for gate in GATES.values())), "another job")
 
 
 def find_blockers(

@@ -317,6 +317,10 @@ class Limits(Gate):
             found[key] = waiters[0].job_id if waiters else 0
         return found
 
+    @staticmethod
+    def name_of(awaited: str | None) -> str | None:
+        return "a slot of its limit" if is_limit(awaited) else None
+
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         limit = Reservation.of(row).holder
         if not (is_parked and is_limit(limit)):

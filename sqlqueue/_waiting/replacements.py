@@ -97,6 +97,11 @@ class Replacements(Gate):
         stalled = keys - self._read_active(keys) - {str(id) for id, _ in holds}
         return dict.fromkeys(sorted(stalled)[:MAX_IDS_PER_STATEMENT], 0)
 
+    @staticmethod
+    def name_of(awaited: str | None) -> str | None:
+        key = _key_of(awaited)
+        return key and f"job {key}, which it replaces"
+
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         key = _key_of(Reservation.of(row).holder)
         if not is_parked or key is None:

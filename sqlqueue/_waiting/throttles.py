@@ -189,6 +189,11 @@ class Throttles(Gate):
                 break
         return found
 
+    @staticmethod
+    def name_of(awaited: str | None) -> str | None:
+        key = key_of_list(awaited)
+        return key and ("its circuit breaker" if key.startswith(BREAKER) else "its rate limit")
+
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         key = key_of_list(Reservation.of(row).holder)
         if not is_parked or key is None:

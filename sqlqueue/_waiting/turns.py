@@ -288,6 +288,10 @@ class Turns(Gate):
             found |= {row.key: row.job_id for row in rows}
         return found
 
+    @staticmethod
+    def name_of(awaited: str | None) -> str | None:
+        return "its turn in ordered_by" if awaited is None else None
+
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         if (key := row["ordered_by"]) is None:
             return None

@@ -34,6 +34,7 @@ from ._differences import (
     is_batched,
     refuse_batched,
 )
+from ._hooks import CeleryHooks
 from ._interrupting import Interruptions
 from ._notices import CHORD_UNLOCK, tell
 from ._processes import CommandSetup, as_child, as_child_of_command, as_ready_worker, as_worker
@@ -149,6 +150,7 @@ class CeleryLibrary:
         function = getattr(task, "__wrapped__", task.run)  # without the wrapper of `autoretry_for`
         run = refuse_batched if is_batched(task) else self._runner.run
         job = self.bridge.task(name, function, partial(run, task), options)
+        job.hooks = CeleryHooks(task)
         job.is_wrapped = bool(trace.task_has_custom(task, "__call__"))
         job.is_repeated_after_crash = bool(task.reject_on_worker_lost or polls)
         return job

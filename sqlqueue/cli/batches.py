@@ -94,7 +94,7 @@ def cancel(id: int) -> None:
     """
     Start no more members of a batch.
 
-    Running members are not interrupted.
+    Members that are running or have stored steps go on.
     """
     queue = open_queue()
     if not queue.batches.cancel(id):

@@ -14,13 +14,15 @@ from typing import Any
 
 import click
 
+from .._admin.changed_retries import RetryChanges
 from .._admin.failed_jobs import FailedJobs
 from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
 from .._queue import parts_of
 from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
-from .app import Decorator, Failure, WrongUsage, open_queue, takes_database, tell, with_options
+from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, tell, with_options
+from .changed_retry import read_assignments, retry_changed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     add_to_total,
@@ -36,7 +38,6 @@ from .output import (
     table,
     terminal_width,
 )
-from .rewind import retry_from_step
 
 
 @click.group()
@@ -149,9 +150,12 @@ def show(id: int, with_arguments: bool) -> None:
     if job is None:
         raise Failure(f"there is no failed job {id}")
     arguments = open_queue(needs_app=True).arguments(id) if with_arguments else None
+    record = parts_of(open_queue()).reports.record(id)
+    task_id = record and record.task_id
     rows = {
         "id": job.id,
         "name": job.name,
+        **({} if task_id is None else {"task id": task_id}),
         "queue": job.queue,
         "reason": job.reason,
         "failed at": format_time(job.failed_at),
@@ -183,6 +187,14 @@ def show(id: int, with_arguments: bool) -> None:
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
 @click.option("--skip-cancelled", is_flag=True, help="Do not retry cancelled jobs.")
 @click.option("--from-step", metavar="NAME", help="Forget this step of one job, and all that began later. Asks first.")
+@click.option(
+    "--set",
+    "assignments",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Change an argument of one job. VALUE is JSON or plain words; without it, it is asked for. Needs --app.",
+)
+@click.option("--unset", multiple=True, metavar="NAME", help="Remove an argument of one job. Needs --app.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @takes_dry_run
 @takes_database
@@ -195,6 +207,8 @@ def retry(
     *,
     skip_cancelled: bool = False,
     from_step: str | None = None,
+    assignments: Sequence[str] = (),
+    unset: Sequence[str] = (),
     yes: bool = False,
     **filters: Any,
 ) -> None:
@@ -204,11 +218,16 @@ def retry(
     They start again with their first attempt, and keep their ids. Cancelled jobs count as failed.
     """
     ids = (*ids, *more_ids)
-    if from_step is not None and (len(set(ids)) != 1 or everything or _has_filters(filters)):
-        raise WrongUsage("--from-step is about one job: give exactly one --id, and neither filters nor --all")
+    options = {"--from-step": from_step is not None, "--set": assignments, "--unset": unset}
+    change = next((option for option, is_given in options.items() if is_given), None)
+    if change is not None and (len(set(ids)) != 1 or everything or _has_filters(filters)):
+        raise WrongUsage(f"{change} is about one job: give exactly one --id, and neither filters nor --all")
     _check_selection(ids, filters, everything)
-    database = parts_of(open_queue()).database
-    failures = FailedJobs(database, warn=lambda text: tell(logging.WARNING, printable(text)))
+    queue = open_queue(needs_app=bool(assignments or unset))
+    if assignments or unset:
+        load_jobs(queue)
+    parts = parts_of(queue)
+    failures = FailedJobs(parts.database, parts.changed_retries, lambda text: tell(logging.WARNING, printable(text)))
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -217,8 +236,9 @@ def retry(
         may_match = filters["reason"] in (None, Reason.CANCELLED)
         cancelled = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0
         wanted = []
-    if from_step is not None and wanted:
-        retry_from_step(database, wanted[0], from_step, yes=yes, dry_run=dry_run)
+    if change is not None and wanted:
+        changes = RetryChanges(arguments=read_assignments(assignments), unset=unset, from_step=from_step)
+        retry_changed(queue, wanted[0], changes, yes=yes, dry_run=dry_run)
     elif dry_run:
         count = _count(failures, ids, filters)
         _print_count(count - cancelled if skip_cancelled else count, "would be put back")

@@ -5,6 +5,7 @@ Options and helpers that the commands about jobs share.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Any
 
 import click
 
@@ -15,7 +16,18 @@ from .output import plural
 __all__ = ["JOB_ID", "LIMIT", "change_each", "takes_arguments", "takes_json"]
 
 
-JOB_ID = click.IntRange(1, 2**63 - 1)
+class _Id(click.IntRange):
+    """
+    An id, also as the dashboard prints it: #4711.
+    """
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if isinstance(value, str):
+            value = value.strip().removeprefix("#")
+        return super().convert(value, param, ctx)
+
+
+JOB_ID = _Id(1, 2**63 - 1)
 LIMIT = click.IntRange(1, 10**9)
 takes_json: Decorator = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 takes_arguments: Decorator = click.option(
@@ -23,9 +35,14 @@ takes_arguments: Decorator = click.option(
 )
 
 
-def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, problem: str) -> None:
+def change_each(
+    ids: Sequence[int], change: Callable[[int], int], done: str, problem: str | Callable[[int], str]
+) -> None:
     """
-    Change jobs one by one, and report those that are missing or locked.
+    Change jobs one by one, and report those that are unchanged or locked.
+
+    Args:
+        problem: the words before the ids of the unchanged jobs, or a function that explains each of them.
     """
     missing: list[int] = []
     locked: list[str] = []
@@ -38,5 +55,8 @@ def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, pro
     if count := len(set(ids)) - len(missing) - len(locked):
         click.echo(f"{plural(count, 'job')} {done}")
     if missing or locked:
-        not_found = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
-        raise Failure("; ".join(not_found + locked))
+        if callable(problem):
+            reasons = list(map(problem, missing))
+        else:
+            reasons = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
+        raise Failure("; ".join(reasons + locked))

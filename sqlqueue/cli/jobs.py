@@ -5,7 +5,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+import shlex
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from functools import partial
@@ -14,21 +15,28 @@ from typing import Any
 import click
 
 from .._admin.display import (
+    can_run_now,
     format_age,
     format_arguments,
     format_duration,
     format_relative,
     format_share,
+    format_value,
     run_seconds,
     timeline,
+    waits_for_ever,
+    why_not_run,
 )
 from .._admin.fair_keys import largest_backlogs
 from .._admin.job_queries import info_of
-from .._admin.records import JobRecord, record_of
+from .._admin.records import JobRecord
 from .._admin.search import JobFilter
 from .._admin.search_terms import parse_search
 from .._admin.states import QUEUED, STATE_FILTERS, STATES
+from .._admin.step_queries import StepInfo
 from .._arguments.serialization import from_json
+from .._jobs.steps import Kind
+from .._jobs.typed_values import syntax_error
 from .._queue import Queue, parts_of
 from .._steps.descendants import queued_descendants
 from ..errors import ArgumentError, UnknownJob
@@ -53,6 +61,9 @@ from .status import health, status, workers
 # Includes the commands that release 0.2 defined here, which programs may import.
 __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "resume", "status", "workers"]
 
+MAX_VALUE_LENGTH = 500
+HIDDEN_RESULTS = "their results are shown only with the job's code: add --app"
+
 
 @click.command()
 @click.argument("name")
@@ -72,7 +83,7 @@ def push(name: str, arguments: str, **options: Any) -> None:
     try:
         payload = from_json(arguments)
     except ArgumentError:
-        detail = _syntax_error(arguments)
+        detail = syntax_error(arguments)
         raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{detail}""") from None
     queue = open_queue(shards="one")
     load_jobs(queue)
@@ -87,16 +98,6 @@ def push(name: str, arguments: str, **options: Any) -> None:
         click.echo(f"pushed {name} as job {pushed.id}")
     else:
         click.echo(f"nothing pushed: job {pushed.id} has the same key")
-
-
-def _syntax_error(text: str) -> str:
-    try:
-        json.loads(text)
-    except json.JSONDecodeError as error:  # its message quotes nothing
-        return f": {error.msg.removesuffix(' at')} at line {error.lineno}, column {error.colno}"
-    except (ValueError, RecursionError):
-        pass
-    return ""
 
 
 @click.group()
@@ -149,15 +150,16 @@ def list_jobs(
     """
     List jobs, the newest first.
 
-    SEARCH is an argument as in order_id=4711, a value alone, an id, or a part of a name. With SEARCH or --batch, failed
-    and finished jobs are listed too. Otherwise they need --state.
+    SEARCH is an argument as in order_id=4711, a value alone, a part of a name, the id of a job or a task, or the key of
+    a signal, a mailbox or ordered_by. With SEARCH or --batch, failed and finished jobs are listed too. Otherwise they
+    need --state.
     """
     state = state or ("all" if search or filters["batch"] or sort == "duration" else "queued")
     wanted = JobFilter(state=state, terms=parse_search(" ".join(map(_quoted, search))), **filters)
     parts = parts_of(_open_with_jobs(needs_app=with_arguments))
     finder = parts.reports.search()
     rows = finder.longest_rows(wanted, limit + 1) if sort == "duration" else finder.newest_rows(wanted, limit + 1)
-    found = [record_of(row, parts.registry) for row in rows[:limit]]
+    found = finder.describe(rows[:limit])
     if as_json:
         items = []
         for row, job in zip(rows, found, strict=False):
@@ -168,6 +170,10 @@ def list_jobs(
     add_to_total("listed", len(found))
     moment = parts.database.now()
     head = ["id", "queue", "name", "state", "attempts", "ran for", "when"]
+    shows_waits = any(job.waits_for for job in found)
+    terms = finder.with_receivers(wanted).terms
+    if shows_waits:
+        head.append("waits for")
     if search:
         head.append("matched")
     if with_arguments:
@@ -177,8 +183,10 @@ def list_jobs(
         attempts = f"{job.attempts} of {job.max_attempts}"
         ran_for = format_duration(run_seconds(job, moment))
         cells = [job.id, job.queue, job.name, job.state, attempts, ran_for, format_relative(job, moment)]
+        if shows_waits:
+            cells.append(job.waits_for or "-")
         if search:
-            cells.append(finder.what_matched(row, wanted.terms))
+            cells.append(finder.what_matched(row, terms))
         if with_arguments:
             cells.append(format_arguments(job.arguments))
         lines.append(cells)
@@ -294,12 +302,35 @@ def cancel_jobs(ids: Sequence[int], *, children: bool = False) -> None:
 
 @jobs.command("run")
 @click.argument("ids", type=JOB_ID, nargs=-1, required=True, metavar="ID…")
+@click.option("--skip-wait", is_flag=True, help="Also end the sleep that a job is in.")
 @takes_database
-def run_jobs(ids: Sequence[int]) -> None:
+def run_jobs(ids: Sequence[int], *, skip_wait: bool = False) -> None:
     """
     Make delayed and retrying jobs due now.
+
+    A job that waits for a signal, a mailbox or its children is left as it is, and so is a sleeping one without
+    --skip-wait. The exit code is 1 then.
     """
-    change_each(ids, open_queue().run_now, "due now", "no delayed or retrying job has the id")
+    queue = open_queue()
+    change_each(ids, partial(queue.run_now, skip_wait=skip_wait), "due now", partial(_why_not_run, queue))
+
+
+def _why_not_run(queue: Queue, id: int) -> str:
+    job = parts_of(queue).reports.record(id)
+    reason = why_not_run(id, job)
+    if job is None or not job.waits:
+        return reason
+    if can_run_now(job, skip_wait=True):
+        return f"{reason}: to end its sleep, add --skip-wait"
+    return f"{reason}: {_how_to_end(job.waits[-1], parts_of(queue).database.shard)}"
+
+
+def _how_to_end(wait: StepInfo, shard: str | None) -> str:
+    on_shard = "" if shard is None else f" --shard {shard}"
+    if wait.kind == Kind.JOIN:
+        return f"to list them, use «sqlqueue jobs list --batch {wait.batch}{on_shard}»"
+    command = f"signal {shlex.quote(wait.name)}" if wait.mailbox is None else f"post {shlex.quote(wait.mailbox)}"
+    return f"to send it, use «sqlqueue {command} VALUE{on_shard}»"
 
 
 @jobs.command("show")
@@ -323,9 +354,11 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         print_json(fields | {"result": result, "result_error": result_error})
         return
     shown_result = f"not kept: {result_error}" if result_error else json.dumps(result, ensure_ascii=False)
+    available_at = None if waits_for_ever(job) else job.available_at
     fields = {
         "id": job.id,
         "name": job.name,
+        "task id": job.task_id,
         "queue": job.queue,
         "state": job.state,
         "waiting": "; ".join(job.why_waiting) or None,
@@ -335,25 +368,33 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         "pushed at": format_time(job.created_at),
         "started at": job.started_at and format_time(job.started_at),
         "ran for": job.started_at and format_duration(run_seconds(job, parts_of(queue).database.now())),
-        "lease ends" if job.state == "running" else "due at": job.available_at and format_time(job.available_at),
+        "lease ends" if job.state == "running" else "due at": available_at and format_time(available_at),
         "deadline": job.deadline and format_time(job.deadline),
         "kept until": job.expires_at and format_time(job.expires_at),
         "ordered by": job.ordered_by,
         "fair by": job.fair_by,
         "batch": job.batch,
+        "parent": job.parent and f"job {job.parent}",
         "worker": job.worker,
         "last error": job.last_error,
         "traceback": f"sqlqueue failed show {id}" if job.state == "failed" else None,
-        "result": shown_result if job.state == "done" else None,
+        "result": job.result_location or (shown_result if job.state == "done" else None),
+        "steps": HIDDEN_RESULTS if job.arguments is None and any(step.result for step in job.steps) else None,
         **{name: json.dumps(value, ensure_ascii=False) for name, value in arguments.items()},
     }
     print_fields({name: value for name, value in fields.items() if value is not None})
     click.echo()
+    print_lines(_timeline_lines(job))
+
+
+def _timeline_lines(job: JobRecord) -> Iterator[str]:
     for entry in timeline(job):
         line = f"{format_time(entry.at):<22}{entry.title}"
         if entry.worker:
             line += f" on {entry.worker}"
         elif entry.batch:
-            line += f" (batch {entry.batch})"
-        print_lines([line])
-        print_lines(f"{'':<24}{text}" for text in (entry.error or "").splitlines())
+            line += f" (sqlqueue jobs list --batch {entry.batch})"
+        yield line
+        if entry.step is not None and entry.step.result is not None and job.arguments is not None:
+            yield f"{'':<24}{format_value(entry.step.result, MAX_VALUE_LENGTH)}"
+        yield from (f"{'':<24}{text}" for text in (entry.error or "").splitlines())

@@ -26,6 +26,7 @@ from .._tasks.runs import TaskRun, current_task
 from .._tasks.text import parse
 from .._telemetry.logs import log
 from ..errors import NotConfigured
+from ._hooks import DramatiqHooks
 from ._library import DramatiqLibrary, checked_encoder
 
 if TYPE_CHECKING:
@@ -77,7 +78,9 @@ class SqlQueueBroker(Broker):
         super().declare_actor(actor)
         options = {"queue": actor.queue_name, "priority": clamped(-actor.priority)}
         run = partial(self._library.run, actor.actor_name)
-        self._bridge.register([self._bridge.task(actor.actor_name, actor.fn, run, options)])
+        job = self._bridge.task(actor.actor_name, actor.fn, run, options)
+        job.hooks = DramatiqHooks(actor)
+        self._bridge.register([job])
 
     def enqueue(self, message: dramatiq.Message[Any], *, delay: int | None = None) -> dramatiq.Message[Any]:
         run = current_task()

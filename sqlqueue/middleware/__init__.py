@@ -25,7 +25,7 @@ A generator function of the context that yields once, where the handler runs, se
 The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A
 key is a string, or a function of the context that returns one: `lambda context:
 f"account:{context.arguments['account']}"`. All jobs that name a key share it, as with `Key(…)`. Without a key every job
-has its own. A job that has to wait loses no attempt.
+name has its own. A job that has to wait loses no attempt.
 """
 
 from __future__ import annotations

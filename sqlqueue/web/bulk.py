@@ -18,8 +18,10 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from .._admin.failed_queries import cancelled_among
 from .._admin.search import MAX_ID, JobFilter
+from .._database import in_groups
 from .._database.connections.reporting import OutOfTime
 from .._jobs.failure import Reason
+from .._jobs.steps import Kind
 from .._queue import Queue
 from .._telemetry.logs import log
 from ..errors import LockTimeout, OptionError, SqlQueueError
@@ -31,6 +33,8 @@ __all__ = ["ACTIONS", "change_many"]
 STEP_SECONDS = 1.0
 MIN_RATE = 0.1
 MAX_RATE = 1_000_000
+WAITS = (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)
+"""The waits that "Run" does not end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +87,10 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     skips_cancelled = is_retry and given.get("skip_cancelled") == "yes"
     if skips_cancelled:
         action = replace(action, apply=lambda queue, ids: queue.failed.retry(id=ids, skip_cancelled=True))
+    is_run = action is ACTIONS["run"]
+    skips_sleeps = is_run and given.get("skip_wait") == "yes"
+    if skips_sleeps:
+        action = replace(action, apply=lambda queue, ids: sum(queue.run_now(id, skip_wait=True) for id in ids))
     rate = _rate(given.get("rate"))
     if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
         return "nothing was selected"
@@ -103,6 +111,11 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         fields["total"] = total
         # A filter for cancelled jobs asks for them on purpose.
         page["cancelled"] = _count_cancelled(view, ids, wanted) if is_retry and wanted.reason != Reason.CANCELLED else 0
+        if is_run:
+            page["waiting"] = _count_suspended(view, ids, wanted, WAITS)
+            page["sleeping"] = _count_suspended(view, ids, wanted, (Kind.SLEEP,))
+            if page["waiting"] == total and not page["sleeping"]:
+                return "nothing was changed, because these jobs wait for signals, mailboxes or their children"
         title = f"{action.verb} {plural(total, 'job')}?"
         return "bulk.html", page | {"title": title, "total": total, "criteria": criteria}
 
@@ -113,13 +126,15 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     try:
         if not _step(view.queue, action, remaining, progress, rate):
             cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
-            return _closing_note(action, progress, cancelled)
+            waiting = _count_suspended(view, ids, replace(rest, after_id=None), WAITS) if is_run else 0
+            return _closing_note(action, progress, cancelled, waiting)
     except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
         problem = describe_error(error)
     detail = f": {problem}" if problem else ""
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
     fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
     fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
+    fields |= {"skip_wait": "yes"} if skips_sleeps else {}
     title = f"{action.verb} {plural(total, 'job')}"
     return "bulk.html", page | {"title": title, "total": total, "progress": progress, "problem": problem}
 
@@ -152,11 +167,18 @@ def _count_cancelled(view: View, ids: Sequence[int], wanted: JobFilter) -> int:
     return view.search().count(replace(wanted, reason=Reason.CANCELLED)).total()
 
 
-def _closing_note(action: Action, progress: _Progress, cancelled: int) -> str:
+def _count_suspended(view: View, ids: Sequence[int], wanted: JobFilter, kinds: Sequence[Kind]) -> int:
+    selected = [JobFilter(state="queued", among=group) for group in in_groups(ids)] or [wanted]
+    return sum(view.search().count(replace(one, suspended_in=kinds)).total() for one in selected)
+
+
+def _closing_note(action: Action, progress: _Progress, cancelled: int, waiting: int) -> str:
     notes = [f"{plural(progress.changed, 'job')} {action.done}"]
     if skipped := min(cancelled, progress.total - progress.changed):
         notes.append(f"{plural(skipped, 'cancelled job')} skipped")
-    if left := progress.total - progress.changed - skipped:
+    if waiting := min(waiting, progress.total - progress.changed):
+        notes.append(f"{plural(waiting, 'job')} left waiting for a signal, children or the end of a sleep")
+    if left := progress.total - progress.changed - skipped - waiting:
         notes.append(f"{left:,} had changed meanwhile or were locked")
     return "; ".join(notes)
 

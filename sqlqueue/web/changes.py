@@ -8,9 +8,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 from .._queue import Queue
+from .retry_page import retry_with_changes
 from .schedules import SCHEDULE_CHANGES
+from .view import Rendering, View
+from .waits import run_job, send_value
 
-__all__ = ["CHANGES", "Change"]
+__all__ = ["CHANGES", "FORMS", "Change"]
 
 Change: TypeAlias = Callable[[Queue, Mapping[str, Any]], str]
 """Gets the queue and the parameters of the path."""
@@ -33,11 +36,6 @@ def _delete_job(queue: Queue, path: Mapping[str, Any]) -> str:
     return f"job {id} deleted" if queue.failed.forget(id=id) else f"job {id} has already ended"
 
 
-def _run_job(queue: Queue, path: Mapping[str, Any]) -> str:
-    id = path["id"]
-    return f"job {id} is due now" if queue.run_now(id) else f"job {id} is not delayed or retrying"
-
-
 def _cancel_batch(queue: Queue, path: Mapping[str, Any]) -> str:
     id = path["id"]
     return f"batch {id} cancelled" if queue.batches.cancel(id) else f"batch {id} has already ended"
@@ -57,9 +55,15 @@ CHANGES: Mapping[str, Change] = {
     "/jobs/{id:int}/cancel": _cancel_job,
     "/jobs/{id:int}/cancel-tree": _cancel_tree,
     "/jobs/{id:int}/delete": _delete_job,
-    "/jobs/{id:int}/run": _run_job,
     "/batches/{id:int}/cancel": _cancel_batch,
     "/queues/{name}/pause": _pause_queue,
     "/queues/{name}/resume": _resume_queue,
     **SCHEDULE_CHANGES,
 }
+
+FORMS: Mapping[str, Callable[[View], Rendering | str]] = {
+    "/jobs/{id:int}/run": run_job,
+    "/jobs/{id:int}/signal": send_value,
+    "/failed/{id:int}/retry": retry_with_changes,
+}
+"""The actions that read the fields of their form. Instead of a message, they may return a page."""

@@ -13,13 +13,16 @@ from functools import partial
 from markupsafe import Markup
 
 from .._admin.display import (
+    can_run_now,
     format_age,
     format_arguments,
     format_duration,
     format_relative,
     format_share,
+    format_value,
     run_seconds,
     timestamp_of,
+    waits_for_ever,
 )
 from .._database.connections.reporting import OutOfTime
 from ..errors import SqlQueueError
@@ -67,4 +70,7 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "duration": format_duration,
     "share": format_share,
     "timestamp": timestamp_of,
+    "value": format_value,
+    "can_run_now": can_run_now,
+    "waits_for_ever": waits_for_ever,
 }

@@ -10,9 +10,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._admin.display import timeline
+from .._admin.display import can_run_now, timeline
 from .._admin.failed_queries import group_failed
-from .._admin.records import JobRecord, record_of, select_records
+from .._admin.records import JobRecord, select_records
 from .._admin.search import MAX_ID, JobFilter
 from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
 from .._admin.stored_errors import describe_replay, find_stored_errors
@@ -20,6 +20,7 @@ from .._database.schema import Tables
 from .._jobs.failure import Reason
 from .._jobs.parsing import parse_timestamp
 from .._steps.descendants import queued_descendants
+from .retry_page import has_fields
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 
 __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
@@ -27,6 +28,11 @@ __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
 TABS = ("all", *QUEUED, "failed", "finished")
 FEW_GROUPS = 8
 MAX_GROUPS = 1000
+FEW_CHILDREN = 10
+# The characters that a job's page shows of each step's result.
+VALUE_LENGTH = 5000
+SHORT_VALUE_LENGTH = 100
+MANY_STEPS = 200
 
 
 def jobs_page(view: View) -> Rendering:
@@ -36,9 +42,12 @@ def jobs_page(view: View) -> Rendering:
     wanted = view.filter()
     if (id := view.integer("id")) is not None:
         wanted = replace(wanted, after_id=max(id - 1, 0), before_id=min(id + 1, MAX_ID))
+    listed = list_jobs(view, wanted)
     actions = _bulk_actions(wanted.state) if id is None else []
+    if "run" in actions and not (listed["older"] or any(can_run_now(job, skip_wait=True) for job in listed["jobs"])):
+        actions.remove("run")
     values = {"title": "Jobs", "tabs": TABS, "state": wanted.state, "actions": actions, "given": _given(view)}
-    return "jobs.html", values | list_jobs(view, wanted)
+    return "jobs.html", values | listed
 
 
 def _bulk_actions(state: str) -> list[str]:
@@ -77,10 +86,22 @@ def list_jobs(view: View, wanted: JobFilter, size: int = PAGE_SIZE) -> dict[str,
         rows = view.attempt("the longest runs", partial(view.search().longest_rows, wanted, size)) or []
     else:
         for table in view.parts.reports.search().sources(wanted):
-            rows = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, size + 1)) or rows
-    jobs = [record_of(row, view.parts.registry) for row in rows[:size]]
+            merged = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, size + 1))
+            rows = _merge_by_id(view, rows, table, wanted, size + 1) if merged is None else merged
+    jobs = view.parts.reports.search().describe(rows[:size])
     older = {"before_id": jobs[-1].id} if len(rows) > size else None
     return {"jobs": jobs, "older": older, "sort": sort, "moment": view.parts.database.now()}
+
+
+def _merge_by_id(
+    view: View, rows: list[sa.RowMapping], table: sa.Table, wanted: JobFilter, limit: int
+) -> list[sa.RowMapping]:
+    """
+    In a table that is too large to be searched in time, an id or the key of a signal still finds its job.
+    """
+    search = view.parts.reports.search(visible_only=True)
+    ids = {id for term in search.with_receivers(wanted).terms for id in term.job_ids}
+    return search.merge(rows, table, replace(wanted, among=ids), limit) if ids else rows
 
 
 def failed_page(view: View) -> Rendering:
@@ -112,7 +133,7 @@ def failed_page(view: View) -> Rendering:
         "groups": groups or [],
         "shown_groups": MAX_GROUPS if "groups" in view.parameters else FEW_GROUPS,
         "total": sum(group.count for group in groups) if groups and len(groups) <= MAX_GROUPS else None,
-        "jobs": [record_of(row, view.parts.registry) for row in rows[:PAGE_SIZE]],
+        "jobs": view.parts.reports.search().describe(rows[:PAGE_SIZE]),
         "older": last and {"before_id": last["id"], "before_time": last["failed_at"].isoformat()},
         "moment": view.parts.database.now(),
         "reasons": list(Reason),
@@ -132,6 +153,7 @@ def job_page(view: View) -> Rendering:
             f"There is no job {id}. It finished without being kept, it was deleted, or its push was not committed."
         )
     result, result_error = view.parts.reports.stored_result(id) if job.state == "done" else (None, None)
+    stored_error = _step_with_stored_error(view, job)
     return "job.html", {
         "title": f"Job {id}",
         "live": job.state in QUEUED,
@@ -139,19 +161,39 @@ def job_page(view: View) -> Rendering:
         "moment": view.parts.database.now(),
         "failure": view.queue.failed.get(id) if job.state == "failed" else None,
         "steps": list(timeline(job)),
-        "replay": _replay_hint(view, job),
+        "value_length": SHORT_VALUE_LENGTH if len(job.steps) > MANY_STEPS else VALUE_LENGTH,
+        "is_changeable": job.state == "failed" and has_fields(job, view.parts.registry),
+        "children": _children(view, job),
+        "stored_error": stored_error,
+        "replay": stored_error and describe_replay({id: stored_error}, view.parts.database.shard),
         "may_have_children": _may_have_children(view, job),
         "result": result,
         "result_error": result_error,
     }
 
 
-def _replay_hint(view: View, job: JobRecord) -> str | None:
+def _step_with_stored_error(view: View, job: JobRecord) -> str | None:
     if job.state != "failed" or not job.steps:
         return None
-    database = view.parts.database
-    found = view.read(partial(find_stored_errors, where=[database.tables.failed.c.id == job.id]))
-    return describe_replay(found, database.shard) if found else None
+    is_this_job = view.parts.database.tables.failed.c.id == job.id
+    return view.read(partial(find_stored_errors, where=[is_this_job])).get(job.id)
+
+
+def _children(view: View, job: JobRecord) -> dict[str, Any] | None:
+    """
+    Some children of the job's latest join, the failed ones first. The pages of the batches have all.
+    """
+    batch = max((step.batch for step in job.steps if step.batch is not None), default=None)
+    if batch is None:
+        return None
+
+    def find() -> list[JobRecord]:
+        search = view.search()
+        filters = (JobFilter(batch=batch, state=state) for state in ("failed", "queued", "finished"))
+        return [child for wanted in filters for child in search.records(wanted, FEW_CHILDREN + 1)]
+
+    found = view.attempt(f"the children in batch {batch}", find, cached=True) or []
+    return {"batch": batch, "jobs": found[:FEW_CHILDREN], "has_more": len(found) > FEW_CHILDREN}
 
 
 def _may_have_children(view: View, job: JobRecord) -> bool:

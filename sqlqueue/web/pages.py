@@ -21,8 +21,10 @@ from .._admin.workers import WorkerInfo
 from .._database import database_of
 from .._database.schema import Tables
 from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
+from .._steps.children import BATCH_PREFIX, parent_of
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
+from .retry_page import retry_page
 from .schedules import schedules_page
 from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 
@@ -145,7 +147,9 @@ def _batch(view: View) -> Rendering:
     if (batch := view.queue.batches.get(id)) is None:
         raise NotFound(f"There is no batch {id}. Batches are kept for 30 days after they have finished.")
     members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, None)
-    return "batch.html", {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, **members}
+    parent = view.read(partial(parent_of, batch=id)) if batch.name.startswith(BATCH_PREFIX) else None
+    values = {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, "parent": parent}
+    return "batch.html", values | members
 
 
 def _workers(view: View) -> Rendering:
@@ -164,6 +168,7 @@ PAGES: Mapping[str, Page] = {
     "/jobs/{id:int}": job_page,
     "/failed": failed_page,
     "/failed/{id:int}": job_page,
+    "/failed/{id:int}/retry": retry_page,
     "/performance": _performance,
     "/batches": _batches,
     "/batches/{id:int}": _batch,

@@ -63,6 +63,8 @@ class View:
         self.parts: QueueParts = parts_of(queue)
         self.path = path
         self.parameters: dict[str, str] = {name: value.strip() for name, value in parameters.items() if value.strip()}
+        self.typed = parameters
+        """The parameters with their outer spaces, which belong to a value or to the name of a step."""
         self.time_limit: float = PATIENT_TIME_LIMIT if "patient" in self.parameters else TIME_LIMIT
         self.left_out: list[str] = []
         """The parts of the page that timed out."""
@@ -78,7 +80,7 @@ class View:
         """
         database = self.parts.database
         read = reporting(database.read, self.time_limit)
-        return Search(read, database.tables, self.parts.registry, visible_only=True)
+        return Search(read, database.tables, self.parts.registry, database.shard, visible_only=True)
 
     def read(self, operation: Callable[[sa.Connection, Tables], T]) -> T:
         """

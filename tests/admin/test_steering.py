@@ -11,9 +11,10 @@ import subprocess
 from typing import Any
 
 import pytest
+import sqlalchemy as sa
 from sqlalchemy import Engine
 
-from sqlqueue import JobContext, Key, OptionError, Queue, Reason, Worker, batch
+from sqlqueue import JobContext, Key, LockTimeout, OptionError, Queue, Reason, Worker, batch
 from tests.support.cli import done, refused
 from tests.support.cli_process import environment, program
 from tests.support.servers import Database
@@ -132,7 +133,7 @@ def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Da
     assert done("jobs", "list", "--state", "running", *url) == "no jobs\n"
     assert done("jobs", "run", str(later), *url) == "1 job due now\n"
     assert len(queue.drain()) == 3
-    assert refused(1, "jobs", "run", str(later), *url) == f"no delayed or retrying job has the id {later}"
+    assert refused(1, "jobs", "run", str(later), *url) == f"there is no job {later}"
     assert refused(1, "jobs", "cancel", "99999", *url) == "no queued job has the id 99999"
     with queue.begin() as session:
         member = batch([job.bind()]).push(session).id
@@ -194,3 +195,22 @@ def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
     first, second, *_ = re.split(r"\x1b\[\d+F\x1b\[J", shown)
     assert "1 worker with" in first
     assert "runs per second" in second
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("children", [False, True])
+def test_a_cancel_beside_the_write_lock_of_sqlite_raises_a_lock_timeout(queue, engine, children):
+    id = queue.job(name="a")(lambda: None).enqueue_now().id
+
+    def give_up_soon(connection):
+        connection.connection.dbapi_connection.execute("PRAGMA busy_timeout = 1")
+
+    with engine.connect() as writer:
+        writer.exec_driver_sql("BEGIN IMMEDIATE")
+        sa.event.listen(sa.Engine, "engine_connect", give_up_soon)
+        try:
+            with pytest.raises(LockTimeout, match=f"job {id} cannot be cancelled"):
+                queue.cancel(id, children=children)
+        finally:
+            sa.event.remove(sa.Engine, "engine_connect", give_up_soon)
+    assert queue.cancel(id)

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 from sqlqueue import Fixed, JobContext, Queue
 from tests.support.releases import TODAY
 from tests.support.stepped import SteppedWorker
-from tests.support.steps import count, send, statuses
+from tests.support.steps import count, send, statuses, wake
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.any_database]
 
@@ -65,7 +65,7 @@ def test_a_job_that_it_has_failed_resumes_and_the_steps_of_one_that_it_has_ended
 
     failing, ending = (queue.job(name=name)(flow).enqueue_now().id for name in ("flow", "without_steps"))
     queue.drain()
-    send(queue, "flow"), queue.run_now(ending)
+    send(queue, "flow"), wake(queue, ending)
     old("queue.drain()")
     assert (queue.failed.get(failing).error_class, queue.lookup(ending)) == ("AttributeError", None)
     sweep(queue)

@@ -13,7 +13,7 @@ import pytest
 
 from sqlqueue import JobContext, JoinTimeout, OptionError, SignalTimeout, chain
 from sqlqueue.testing import Clock
-from tests.support.steps import failing, send, start, statuses
+from tests.support.steps import failing, send, start, statuses, wake
 from tests.support.workers import eventually, working
 
 any_database = pytest.mark.any_database
@@ -98,7 +98,7 @@ def test_a_stored_wait_ignores_its_argument(shop, clock, wait, later):
     ends = iter([DAY, later, later])
     id = start(shop, lambda context: wait(context, next(ends)))
     shop.drain()
-    shop.run_now(id)
+    wake(shop, id)
     assert statuses(shop.drain()) == ["released"]
     clock.advance(DAY)
     assert statuses(shop.drain(queues="default")) == ["done"]

@@ -23,7 +23,7 @@ from sqlqueue import ArgumentError, Fail, JobContext, Release, Retry, Sensitive
 from tests.support.encryption import dump
 from tests.support.internals import own_database
 from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, listening, lose
-from tests.support.steps import failing, send, start, start_async, statuses
+from tests.support.steps import failing, send, start, start_async, statuses, wake
 
 pytestmark = pytest.mark.any_database
 
@@ -189,7 +189,7 @@ def test_other_differences_from_the_record_are_warned_of(shop, caplog, call, war
     runs, child = iter(range(2)), shop.job(name="child")(lambda: None)
     id = start(shop, lambda context: (call(context, next(runs), child), context.sleep("last", 60)))
     shop.drain()
-    shop.run_now(id)
+    wake(shop, id)
     assert statuses(shop.drain()) == ["released"]
     assert warning in caplog.text if warning else caplog.text == ""
 
@@ -321,7 +321,7 @@ def test_advice_for_a_sensitive_job_quotes_no_name(shop, caplog, trouble):
 
     id = reset.enqueue_now("it's hunter2").id
     shop.drain()
-    shop.run_now(id)
+    wake(shop, id)
     shop.drain()
     assert caplog.text
     assert "hunter2" not in caplog.text + "".join(job.error_message for job in shop.failed.list())

@@ -17,7 +17,7 @@ from sqlqueue import ArgumentError, JobContext, NotTransactional, OptionError, S
 from tests.support.internals import tables_of
 from tests.support.rows import in_threads
 from tests.support.stepped import SteppedWorker
-from tests.support.steps import SERVERS, count, send, start, statuses
+from tests.support.steps import SERVERS, count, send, start, statuses, wake
 from tests.support.workers import eventually, jobs, working
 
 any_database, on_servers = pytest.mark.any_database, pytest.mark.databases(*SERVERS)
@@ -186,7 +186,7 @@ def test_a_sender_with_an_old_snapshot_wakes_the_job_or_has_to_start_over(shop, 
 def test_a_sender_locks_neither_a_running_job_nor_the_gap_of_a_missing_one(shop, engine, observer, waiter, job):
     id = waiter()
     shop.drain()
-    shop.run_now(id)
+    wake(shop, id)
     claimed = shop.claim() if job == "running" else shop.cancel(id)
     with Session(engine) as session:
         assert shop.signal(session, "paid") == "accepted"
@@ -224,7 +224,7 @@ def test_a_key_serves_one_job(shop, waiter, first):
     id = waiter()
     shop.drain()
     if first == "has failed":
-        shop.run_now(id)
+        wake(shop, id)
         shop.fail(shop.claim()[0], "broken")
     elif first == "has taken it":
         send(shop, "paid")

@@ -14,7 +14,7 @@ from sqlqueue import JobContext, Release, batch
 from sqlqueue.events import JobReleased
 from tests.support.internals import tables_of
 from tests.support.stepped import SteppedWorker
-from tests.support.steps import count, failing, send, start, statuses, write
+from tests.support.steps import count, failing, send, start, statuses, wake, write
 from tests.support.workers import change, jobs
 
 any_database = pytest.mark.any_database
@@ -29,7 +29,7 @@ def test_a_sleep_ends_at_its_stored_time_whatever_has_made_the_job_due(shop, clo
     id = start(shop, napping, max_attempts=1)
     shop.drain()
     clock.advance(minutes=40)
-    assert shop.run_now(id)
+    wake(shop, id)
     assert statuses(shop.drain()) == ["released"]
     clock.advance(minutes=19)
     assert len(shop.drain()) == 0
@@ -190,7 +190,7 @@ def test_a_job_does_not_replay_the_steps_of_an_earlier_one_with_its_id(shop, obs
     id = start(shop, lambda context: (context.step("first", calls), context.sleep("nap", 60)))
     shop.drain()
     change(observer, shop, {"headers": None})  # as a replacing push of release 0.4 does
-    shop.run_now(id)
+    wake(shop, id)
     shop.drain()
     assert (calls.calls, len(shop.lookup(id).steps)) == (2, 2)
 

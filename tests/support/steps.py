@@ -50,6 +50,13 @@ def send(queue, key, value=None, **options):
         return queue.signal(session, key, value, **options)
 
 
+def wake(queue, id):
+    """Make a suspended job due without ending its wait, as `run_now` of release 0.5 does."""
+    jobs = tables_of(queue).jobs
+    with queue.begin() as session:
+        session.execute(jobs.update().where(jobs.c.id == id).values(available_at=jobs.c.due_at, reserved_by=None))
+
+
 def statuses(drained):
     return [run.status for run in drained]
 

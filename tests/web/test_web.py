@@ -83,7 +83,7 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
         ids = [job.options(delay=600, headers={"tenant": "north"}, unique=Key(str(n))).push(session, f"ann{n}").id for n in range(3)]
     text(page, "jobs")
     page.get_by_label("Unique key").fill("1")
-    page.get_by_label("Id, name or argument").fill("send")
+    page.get_by_label("Id, name, argument or key").fill("send")
     page.get_by_role("button", name="Search").click()
     expect(page.locator("tbody .id")).to_have_text([f"#{ids[1]}"])
     page.get_by_label("Unique key").fill("")

@@ -22,7 +22,7 @@ from ..._producer.run_sessions import sessions_of
 from ..._runs.collaborators import BlockingCaller
 from ..._runs.halting import Halted, fail_job, halt
 from ..._runs.handler_run import HandlerRun
-from ..._steps.records import FAILED, WAITING, Step
+from ..._steps.records import FAILED, SECRET, WAITING, Step
 from ...errors import JobTimeout, NotTransactional, StaleDelivery
 from ..greenlets import await_only, can_await, greenlet_spawn
 from ..handler_sessions import HandlerSession
@@ -222,8 +222,7 @@ class StepCalls:
         if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
             problem = f"the step {step.name!r} has left an enqueue() uncommitted"
             fail_job(self._run, NotTransactional(f"{problem}: commit it, or let the step take a Session"))
-        if not self._run.is_sensitive:
-            step = step._replace(checksum=inputs.checksum_after_call())
+        step = step._replace(checksum=SECRET if self._run.is_sensitive else inputs.checksum_after_call())
         if loses_subclass(function.signature, value):
             problem = f"gets the {type(value).__name__} of the step {step.name!r} as its base class"
             warn(self._run, f"{problem}: name each class that it can return in its return annotation")

@@ -18,6 +18,10 @@ async function load(url, id, signal) {
   await replaceFrom(await fetch(url, { headers: { "X-Sqlqueue-Refresh": "1" }, signal }), id);
 }
 
+function isBeingTyped(input) {
+  return input.value !== "" || input === document.activeElement;
+}
+
 async function keepFresh() {
   let loadedAt = new Date();
   while ("live" in byId("main").dataset) {
@@ -26,6 +30,8 @@ async function keepFresh() {
     let problem = null;
     if (byId("main").contains(getSelection().anchorNode) && !getSelection().isCollapsed) {
       problem = "it is not refreshed while text is selected";
+    } else if ([...byId("main").querySelectorAll(".send input[name=value]")].some(isBeingTyped)) {
+      problem = "it is not refreshed while a value is being typed";
     } else {
       await load(location.href, "main", AbortSignal.timeout(REFRESH_TIMEOUT_MS)).catch(() => {
         problem = "refreshing it failed, and is being retried";

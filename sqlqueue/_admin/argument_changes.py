@@ -1,0 +1,187 @@
+"""
+Changes some arguments in the payload of a failed job. The others stay as they are stored.
+
+No error quotes the value of an argument that may be sensitive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from .._arguments.annotations import unwrap
+from .._arguments.json_codecs import JSON, Misfit
+from .._arguments.serialization import HIDDEN, MESSAGE, RESERVED, REST, TASK, from_json, shown_name, to_json
+from .._arguments.task_payloads import read_task, task_entry, write_task
+from .._arguments.untyped import restore, split
+from .._jobs.job import Job
+from .._jobs.registry import Registry
+from .._jobs.tasks import Task, may_shift_arguments
+from .._jobs.typed_values import parse_value
+from ..errors import ArgumentError, SqlQueueError
+
+__all__ = ["TypedText", "changed_payload"]
+
+
+class TypedText(NamedTuple):
+    """
+    A value as a person has typed it. `quote` is that of `parse_value`.
+    """
+
+    text: str
+    quote: Callable[[str], str] = str
+
+
+def changed_payload(
+    registry: Registry, name: str, stored: str, values: Mapping[str, Any], unset: Collection[str], *, max_payload: int
+) -> str:
+    """
+    The payload to store, checked and encrypted as at a push.
+
+    Raises:
+        ArgumentError: the arguments would not fit the job, or the stored ones cannot be read.
+        MissingKey: this process cannot decrypt the stored ones.
+        UnknownJob: this process lacks the job's code.
+    """
+    job = registry.find(name)
+    job.signature.resolve()
+    as_stored = from_json(stored)
+    payload = dict(registry.keyring.decrypt(as_stored))
+    change = _change_message if task_entry(payload) else _change_arguments
+    text = change(job, payload, values, unset)
+    if len(text) > max_payload and len(text) > len(to_json(payload)):  # a task's message may have had a higher limit
+        raise ArgumentError(
+            f"payload: the arguments of {name} take {len(text)} bytes as JSON, more than max_payload={max_payload}"
+        )
+    job.signature.decode(from_json(text))
+    if not registry.keyring:
+        return text
+    # What a producer has encrypted stays so, even if this code does not mark it.
+    return registry.keyring.encrypt(text, lambda key: job.signature.may_show(key) and as_stored.get(key) != HIDDEN)
+
+
+def _change_arguments(
+    job: Job[..., Any], payload: dict[str, Any], values: Mapping[str, Any], unset: Collection[str]
+) -> str:
+    arguments = dict(payload)
+    entries = arguments.pop(RESERVED, {})
+    if not (isinstance(entries, dict) and isinstance(entries.get("types", {}), dict)):
+        raise ArgumentError(f"{job.name}: the stored types are damaged")
+    types = dict(entries.get("types", {}))
+    for name in unset:
+        _remove(job, arguments, name)
+        types.pop(name, None)
+    for name, value in values.items():
+        arguments[name], types[name] = _encoded(job, name, value, types.get(name))
+    job.signature.check_names(arguments)
+    entries = entries | {"types": {name: table for name, table in types.items() if table}}
+    entries = {name: entry for name, entry in entries.items() if entry}
+    return to_json(arguments | {RESERVED: entries} if entries else arguments)
+
+
+def _change_message(
+    job: Job[..., Any], payload: dict[str, Any], values: Mapping[str, Any], unset: Collection[str]
+) -> str:
+    """
+    Change the call in a message of Celery or Dramatiq. A native job may have taken over the task's name.
+    """
+    task = read_task(payload)
+    may_shift = may_shift_arguments(job)
+    positional = task.entry["positional"]
+    if not (positional or may_shift or REST in (*values, *unset)):
+        positional = job.signature.positional  # the sender did not have the code
+    arguments: dict[str, Any] = from_json(write_task(task, positional))
+    entry = arguments.pop(RESERVED)[TASK]
+    message = arguments.pop(MESSAGE)
+    for name in unset:
+        _remove(job, arguments, name)
+    for name, value in values.items():
+        if name not in arguments and name in job.signature.positional[: len(task.args)] and REST in arguments:
+            raise ArgumentError(f"{job.name}: {shown_name(name)} is stored without its name, so set all of {REST!r}")
+        if name not in arguments:
+            job.signature.serializer_for(name)  # raises for an unknown name
+        arguments[name] = _in_library_json(job, name, value)
+    if not isinstance(arguments.get(REST, []), list):
+        raise ArgumentError(f"{job.name}: {REST!r} must be a list")
+    # Those behind a removed argument are passed by name from now on.
+    kept = next((index for index, name in enumerate(entry["positional"]) if name not in arguments), None)
+    if kept is not None and REST in arguments:
+        raise ArgumentError(f"{job.name}: removing a positional argument would shift those in {REST!r}")
+    entry["positional"] = entry["positional"][:kept]
+    if isinstance(job, Task) and job.hooks is not None:
+        message = job.hooks.after_change(message)
+    task = read_task({RESERVED: {TASK: entry}, **arguments, MESSAGE: message})
+    if not may_shift:
+        job.signature.check_call(task.args, task.kwargs)
+    return write_task(task, entry["positional"], hides_arguments="hidden" in entry)
+
+
+def _remove(job: Job[..., Any], arguments: dict[str, Any], name: str) -> None:
+    if name not in arguments:
+        raise ArgumentError(f"{job.name}: the job has no stored argument {shown_name(name)} to remove")
+    del arguments[name]
+
+
+def _in_library_json(job: Job[..., Any], name: str, value: object) -> JSON:
+    if not isinstance(job, Task) or job.hooks is None:
+        encoded, types = _encoded(job, name, value, None)
+        if types:
+            raise ArgumentError(f"{job.name}: the message of a task cannot store the types in {shown_name(name)}")
+        return encoded
+    if isinstance(value, TypedText):
+        return _parsed(job, name, value)
+    try:
+        return job.hooks.encode(value)
+    except SqlQueueError:
+        raise
+    except Exception as error:  # its message may quote the value
+        problem = type(error).__name__
+    raise ArgumentError(f"{job.name}: its library cannot serialize {shown_name(name)} ({problem})")
+
+
+def _encoded(job: Job[..., Any], name: str, value: object, old_types: JSON) -> tuple[JSON, JSON]:
+    """
+    A value as plain JSON, and its type table.
+    """
+    serializer = job.signature.serializer_for(name)
+    if isinstance(value, TypedText):
+        value = _read(job, name, value, old_types)
+    return split(serializer.encode(value))
+
+
+def _read(job: Job[..., Any], name: str, typed: TypedText, old_types: JSON) -> object:
+    """
+    The Python value for a text. It is JSON, unless the parameter only takes it as a string, such as 9.90 for a Decimal.
+    """
+    serializer = job.signature.serializer_for(name)
+    if unwrap(serializer.annotation) is str and not typed.text.startswith('"'):
+        return typed.text
+    value = _parsed(job, name, typed)
+    try:
+        return serializer.decode(_with_old_types(job, name, value, old_types))
+    except ArgumentError:
+        if isinstance(value, int | float) and not isinstance(value, bool):
+            with suppress(ArgumentError):
+                return serializer.decode(_with_old_types(job, name, typed.text.strip(), old_types))
+        raise
+
+
+def _with_old_types(job: Job[..., Any], name: str, value: JSON, old_types: JSON) -> Any:
+    """
+    Without an annotation, only the stored types say that a string stands for a UUID or a date.
+    """
+    if value is None:
+        return None
+    with suppress(Misfit):
+        return restore(value, old_types)
+    kind = f"a {old_types}" if isinstance(old_types, str) else "stored with types that JSON lacks"
+    raise ArgumentError(
+        f"{job.name}: {shown_name(name)} was {kind}, which the new value does not fit: "
+        "to store it as plain JSON, both remove and set the argument"
+    )
+
+
+def _parsed(job: Job[..., Any], name: str, typed: TypedText) -> JSON:
+    quote = typed.quote if job.signature.may_show(name) else None
+    return parse_value(typed.text, f"the value of {shown_name(name)}", quote=quote)

@@ -1,0 +1,162 @@
+"""
+The retry of one failed job with changes: other arguments, or from one of its steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from .._arguments.encryption import KEYED_PREFIX
+from .._arguments.serialization import shown_name
+from .._database import database_of, has_steps
+from .._database.queue_database import QueueDatabase
+from .._driver.failed import store_arguments
+from .._jobs.registry import Registry
+from .._lifecycle.retries import retry_failed
+from .._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
+from .._producer.pusher import writing_arguments
+from ..errors import OptionError, StepError
+from .argument_changes import changed_payload
+from .stored_errors import describe_replay, find_stored_errors
+
+__all__ = ["ChangedRetries", "RetryChanges", "RetryPlan"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetryChanges:
+    """
+    What is to differ from a plain retry. The constructor validates the types.
+    """
+
+    arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    unset: Collection[str] = ()
+    from_step: str | None = None
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.arguments, Mapping) or not all(isinstance(name, str) for name in self.arguments):
+            raise OptionError('arguments must be a dict of values by name, as in {"parts": 2}')
+        if not isinstance(self.unset, list | tuple | set) or not all(isinstance(name, str) for name in self.unset):
+            raise OptionError('unset must be a list of the names of arguments, as in ["parts"]')
+
+    @property
+    def changes_arguments(self) -> bool:
+        return bool(self.arguments or self.unset)
+
+    def describe(self) -> str:
+        """
+        A phrase with the names of the arguments and of the step, but no value.
+        """
+        removed = [name for name in self.unset if name not in self.arguments]
+        parts = [f"with a new value for {', '.join(map(shown_name, self.arguments))}"] if self.arguments else []
+        if removed:
+            parts.append(f"without {', '.join(map(shown_name, removed))}")
+        if self.from_step is not None:
+            parts.append(f"from its step {self.from_step!r}")
+        return " and ".join(parts) or "without changes"
+
+
+class RetryPlan(NamedTuple):
+    """
+    A retry that has passed all checks.
+    """
+
+    failed_at: datetime
+    """It differs if the job has run again."""
+    has_steps: bool
+    rewind: Rewind | None
+    columns: Mapping[str, str | None]
+    """The new payload and unique key, if arguments change."""
+    warning: str | None
+    """That a step's stored error is going to be replayed."""
+
+
+class ChangedRetries:
+    """
+    Checks such a retry, and makes it in one transaction. So a refusal changes nothing.
+    """
+
+    def __init__(self, database: QueueDatabase, registry: Registry, max_payload: int) -> None:
+        self._database = database
+        self._tables = database.tables
+        self._registry = registry
+        self._max_payload = max_payload
+
+    def check(self, id: int, changes: RetryChanges) -> RetryPlan | None:
+        """
+        Check a retry, and change nothing. Returns None if there is no such failed job.
+
+        Raises what `changed_payload` and `plan_rewind` do.
+        """
+        self._import_jobs(changes)
+        return self._database.read(partial(self._plan, id, changes))
+
+    def retry(self, id: int, changes: RetryChanges, failed_at: datetime | None = None) -> RetryPlan | None:
+        """
+        Change a job and retry it. Returns and raises like `check`.
+
+        Args:
+            failed_at: when the job had failed as a person looked at it. If it has run since, the retry is refused.
+        """
+        self._import_jobs(changes)
+        return self._database.write(partial(self._write, id, changes, failed_at))
+
+    def _import_jobs(self, changes: RetryChanges) -> None:
+        if changes.changes_arguments:
+            self._registry.import_all()
+
+    def _write(
+        self, id: int, changes: RetryChanges, failed_at: datetime | None, connection: sa.Connection
+    ) -> RetryPlan | None:
+        tables = self._tables
+        locking = database_of(connection.dialect).lock_by_key(sa.select(tables.failed.c.failed_at), tables.failed)
+        if (locked := connection.execute(locking, {"ids": [id]}).first()) is None:
+            return None
+        if failed_at not in (None, locked.failed_at):
+            raise StepError(f"job {id} has changed since it was shown, and was not retried: look at it again")
+        plan = self._plan(id, changes, connection)
+        assert plan is not None
+        if plan.columns:
+            with writing_arguments(connection):
+                store_arguments(connection, tables, id, plan.columns)
+        if plan.rewind is not None:
+            rewind_failed(connection, tables, id, plan.rewind)
+        retry_failed(connection, tables, [id])
+        return plan
+
+    def _plan(self, id: int, changes: RetryChanges, connection: sa.Connection) -> RetryPlan | None:
+        failed = self._tables.failed.c
+        query = sa.select(*failed["name", "payload", "unique_key", "failed_at"])
+        query = query.add_columns(has_steps(self._tables.failed).label("has_steps"))
+        if (job := connection.execute(query.where(failed.id == id)).first()) is None:
+            return None
+        columns = self._new_columns(job, changes) if changes.changes_arguments else {}
+        if changes.from_step is not None:
+            rewind = plan_rewind(connection, self._tables, id, changes.from_step)
+            return RetryPlan(job.failed_at, bool(job.has_steps), rewind, columns, None)
+        replayed = find_stored_errors(connection, self._tables, [failed.id == id])
+        warning = describe_replay(replayed, self._database.shard) if replayed else None
+        return RetryPlan(job.failed_at, bool(job.has_steps), None, columns, warning)
+
+    def _new_columns(self, job: sa.Row[Any], changes: RetryChanges) -> dict[str, str | None]:
+        payload = changed_payload(
+            self._registry, job.name, job.payload, changes.arguments, changes.unset, max_payload=self._max_payload
+        )
+        unique_key = job.unique_key
+        if unique_key is not None and self._is_key_of_arguments(job):
+            unique_key = self._registry.unique_keys(job.name, payload).locked[0]
+        return {"payload": payload, "unique_key": unique_key}
+
+    def _is_key_of_arguments(self, job: sa.Row[Any]) -> bool:
+        """
+        Whether the job was pushed with `unique=True`. Its key may be spelled by code or a key that has changed since.
+        """
+        if job.unique_key.startswith((KEYED_PREFIX, f"unique:{job.name}/arguments:")):
+            return True
+        spellings = self._registry.unique_keys(job.name, job.payload)  # the key of a long name is a digest
+        return job.unique_key in (*spellings.locked, *spellings.read)

@@ -1,0 +1,59 @@
+"""
+`sqlqueue failed retry` with `--set`, `--unset` or `--from-step`: checks the changes, asks if steps may repeat, and
+retries the job.
+"""
+
+from __future__ import annotations
+
+import logging
+import shlex
+from collections.abc import Sequence
+
+import click
+
+from .._admin.argument_changes import TypedText
+from .._admin.changed_retries import RetryChanges
+from .._admin.display import describe_rewind
+from .._queue import Queue, parts_of
+from .app import tell
+from .errors import Failure, WrongUsage
+from .output import print_lines, printable
+
+__all__ = ["read_assignments", "retry_changed"]
+
+
+def read_assignments(assignments: Sequence[str]) -> dict[str, TypedText]:
+    """
+    The values of `--set` by name. That of a bare name is asked for, which keeps a secret out of the shell's history.
+    """
+    values = {}
+    for assignment in assignments:
+        name, equals, text = assignment.partition("=")
+        name = name.strip()
+        if not name.removeprefix("*").replace("-", "_").isidentifier() and not (equals and name):
+            raise WrongUsage("--set takes NAME=VALUE, as in --set parts=2, or a NAME whose value it asks for")
+        if name in values:
+            raise WrongUsage("--set names an argument twice")
+        if not equals:
+            text = click.prompt(f"Value of {name}", hide_input=True, err=True)
+        values[name] = TypedText(text, shlex.quote)
+    return values
+
+
+def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dry_run: bool) -> None:
+    retries = parts_of(queue).changed_retries
+    if (plan := retries.check(id, changes)) is None:
+        raise Failure(f"there is no failed job {id}")
+    if plan.rewind is not None:
+        print_lines([f"job {id} continues from «{changes.from_step}»:", *describe_rewind(plan.rewind)])
+    if not dry_run:
+        if plan.rewind is not None and not yes:
+            click.confirm("Forget these steps and retry the job? (--yes does not ask)", abort=True, err=True)
+        if retries.retry(id, changes, plan.failed_at) is None:
+            raise Failure(f"job {id} was retried or deleted meanwhile, so this command has changed nothing")
+    if plan.warning is not None:
+        tell(logging.WARNING, printable(plan.warning))
+    how = f" {changes.describe()}" if changes.changes_arguments else ""
+    print_lines([f"1 job {'would be ' if dry_run else ''}put back{how}"])
+    if plan.has_steps and plan.rewind is None:
+        click.echo("its finished steps keep their results: only --from-step runs them with the new arguments")

@@ -1,0 +1,42 @@
+"""
+What the tools of an operator ask about one Dramatiq actor.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from dramatiq.results import Results
+
+import dramatiq
+
+from .._arguments.json_codecs import JSON
+from .._tasks.text import parse
+from ._library import checked_encoder
+
+__all__ = ["DramatiqHooks"]
+
+
+class DramatiqHooks:
+    """
+    `TaskHooks` in `_jobs/tasks.py` documents the methods.
+    """
+
+    def __init__(self, actor: dramatiq.Actor[..., Any]) -> None:
+        self._actor = actor
+
+    def locate_result(self, task_id: str | None) -> str:
+        results = next((layer for layer in self._actor.broker.middleware if isinstance(layer, Results)), None)
+        if results is None:
+            return "not stored, because Dramatiq has no Results middleware"
+        if not self._actor.options.get("store_results", results.store_results):
+            return "not stored, unless the send had store_results"
+        return f"in Dramatiq's {type(results.backend).__name__} until it expires: message.get_result()"
+
+    def encode(self, value: object) -> JSON:
+        encoder = checked_encoder()
+        encoded: JSON = parse(encoder.encode({"args": [value], "kwargs": {}}), type(encoder).__name__)["args"][0]
+        return encoded
+
+    def after_change(self, message: dict[str, Any]) -> dict[str, Any]:
+        return message

@@ -1,0 +1,136 @@
+"""
+The form that retries one failed job with other arguments, or from one of its steps.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+from .._admin.argument_changes import TypedText
+from .._admin.changed_retries import RetryChanges
+from .._admin.display import describe_rewind
+from .._admin.records import JobRecord
+from .._arguments.serialization import HIDDEN, REST
+from .._jobs.parsing import parse_timestamp
+from .._jobs.registry import Registry
+from ..errors import SqlQueueError
+from .view import NotFound, Rendering, View
+
+__all__ = ["has_fields", "retry_page", "retry_with_changes"]
+
+MAX_PREFILLED = 20_000
+"""Characters of all values together. The form has to stay below its size limit when they are URL-encoded."""
+
+
+class Field(NamedTuple):
+    """
+    One argument in the form.
+    """
+
+    name: str
+    text: str
+    """Its value as JSON. Empty if it has none, or if that is secret or too long."""
+    hint: str
+    is_secret: bool
+    is_stored: bool
+    is_required: bool
+    """Then it is only removed together with a new value, after a refusal has advised that."""
+
+
+def retry_page(view: View, problem: str | None = None) -> Rendering:
+    """
+    Show the form.
+
+    Args:
+        problem: why the form was refused. It is shown again with what was typed, except for secrets.
+    """
+    id = view.path["id"]
+    job = view.queue.lookup(id)
+    if job is None or job.state != "failed":
+        raise NotFound(f"There is no failed job {id}. It may have been retried or deleted.")
+    from_step = view.typed.get("from_step") or None
+    plan = None
+    try:
+        plan = view.parts.changed_retries.check(id, RetryChanges(from_step=from_step))
+    except SqlQueueError as error:
+        problem = str(error)
+    return "retry.html", {
+        "title": f"Retry job {id}",
+        "job": job,
+        "fields": list(_fields(job, view.parts.registry)),
+        "from_step": from_step,
+        "consequences": list(describe_rewind(plan.rewind)) if plan and plan.rewind else [],
+        "plan": plan,
+        "problem": problem,
+    }
+
+
+def retry_with_changes(view: View) -> Rendering | str:
+    """
+    Handle the form. Returns a note, or the form again if it is refused.
+    """
+    id = view.path["id"]
+    if (job := view.queue.lookup(id)) is None or job.state != "failed":
+        return f"job {id} was retried or deleted meanwhile, so nothing was changed"
+    changes = _changes(view.typed, list(_fields(job, view.parts.registry)))
+    failed_at = parse_timestamp(view.parameters.get("failed_at", ""), "failed_at")
+    try:
+        plan = view.parts.changed_retries.retry(id, changes, failed_at)
+    except SqlQueueError as error:
+        if failed_at != job.finished_at:  # what was typed is about other values
+            raise
+        return retry_page(view, str(error))
+    if plan is None:
+        return f"job {id} was retried or deleted meanwhile, so nothing was changed"
+    return f"job {id} retried {changes.describe()}"
+
+
+def has_fields(job: JobRecord, registry: Registry) -> bool:
+    return any(_fields(job, registry))
+
+
+def _fields(job: JobRecord, registry: Registry) -> Iterator[Field]:
+    """
+    The stored arguments, and the parameters that have none.
+    """
+    if job.arguments is None:
+        return
+    signature = registry.find(job.name).signature
+    is_by_position = REST in job.arguments and not signature.takes(REST)  # a task from a sender without its code
+    left = MAX_PREFILLED
+    for name in dict.fromkeys((*job.arguments, *(() if is_by_position else signature.names))):
+        is_stored = name in job.arguments
+        is_secret = job.arguments.get(name) == HIDDEN or not signature.may_show(name)
+        text = json.dumps(job.arguments[name], ensure_ascii=False) if is_stored and not is_secret else ""
+        if not is_stored:
+            hint = "Required, but missing." if name in signature.required else "Not given, so it has its default."
+        elif not signature.takes(name) and name != REST:
+            hint = "The job has no such parameter."
+        elif is_secret:
+            hint = "Sensitive. Leave it empty to keep its value."
+        elif len(text) > left or not text.isprintable():
+            text = ""
+            hint = "Its value cannot be shown here. Leave it empty to keep it."
+        else:
+            left -= len(text)
+            hint = ""
+        yield Field(name, text, hint, is_secret, is_stored, name in signature.required)
+
+
+def _changes(typed: Mapping[str, str], fields: list[Field]) -> RetryChanges:
+    unset = [field.name for field in fields if f"unset:{field.name}" in typed]
+    arguments = {}
+    for field in fields:
+        text = typed.get(f"value:{field.name}", "")
+        if text.strip() and not _is_same_json(text, field.text):
+            arguments[field.name] = TypedText(text)
+    return RetryChanges(arguments=arguments, unset=unset, from_step=typed.get("from_step") or None)
+
+
+def _is_same_json(typed: str, shown: str) -> bool:
+    with suppress(ValueError, RecursionError):
+        return json.dumps(json.loads(typed), ensure_ascii=False) == shown
+    return False

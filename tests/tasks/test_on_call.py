@@ -1,0 +1,195 @@
+"""
+Finding a task by the id in a log, and changing its arguments.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from typing import Annotated
+
+import dramatiq
+import pytest
+from celery import chain, current_task
+
+from sqlqueue import ArgumentError, Queue, ResultNotKept, Sensitive
+from sqlqueue.celery import attach
+from tests.support.cli import directory, done  # noqa: F401  # a fixture
+from tests.support.encryption import dump, key
+
+pytestmark = [pytest.mark.any_database, pytest.mark.usefixtures("directory")]
+
+
+@pytest.fixture(params=["plain", "encrypted"])
+def shop(request, queue, database):
+    with Queue(database.url, keep=3600, encryption_keys=[key(1)] if request.param == "encrypted" else None) as shop:
+        yield shop
+
+
+@pytest.fixture
+def celery(make_app, shop):
+    attach(app := make_app(), shop)
+    return app
+
+
+def found(queue, text):
+    return [(job.state, job.task_id) for job in queue.search(text) if not job.name.startswith("sqlqueue.")]
+
+
+@pytest.mark.every_database
+def test_a_task_is_found_by_its_id_in_every_state(shop, celery, queue, database):
+    divide = celery.task(name="divide")(lambda number: 1 / number)
+    ids = {"done": divide.delay(1).id, "failed": divide.delay(0).id, "delayed": divide.apply_async((2,), countdown=60).id}
+    shop.drain()
+    for state, id in ids.items():
+        for asking in (shop, queue):  # with and without the code
+            assert found(asking, id) == found(asking, f"divide[{id}]") == [(state, id)]
+        assert found(shop, id[:-1]) == []
+        (line,) = done("jobs", "list", id, "--url", database.url).splitlines()[1:]
+        assert line.endswith("task id")
+        job = line.split()[0]
+        assert f"task id     {id}\n" in done("jobs", "show", job, "--url", database.url)
+        assert state != "failed" or f"task id     {id}\n" in done("failed", "show", job, "--url", database.url)
+    assert [job.task_id for job in shop.find()] == [ids["delayed"]]
+
+
+def test_a_kept_task_says_where_its_result_is(shop, celery, queue, database):
+    id = celery.task(name="add")(lambda a, b: a + b).delay(1, 2).id
+    celery.task(name="quiet", ignore_result=True)(lambda: 1).delay()
+    shop.drain()
+    quiet, add = shop.finished.list()
+    assert add.arguments == queue.lookup(add.id).arguments == {"a": 1, "b": 2}
+    assert add.result_location.startswith("in Celery's result backend (cache+memory)")
+    assert add.result_location.endswith(f"AsyncResult({id!r})")
+    assert quiet.result_location == "not stored, because the task has ignore_result"
+    shown = done("jobs", "show", str(add.id), "--url", database.url)
+    assert "result      in the result backend of Celery, if" in shown
+    with pytest.raises(ResultNotKept, match="Its result is in Celery's result backend"):
+        shop.result(add.id)
+
+
+def test_the_address_of_a_backend_is_not_shown(make_app, queue):
+    app = make_app()
+    attach(app, queue)
+    id = app.task(name="add")(lambda: 1).delay().id
+    app.backend_cls = "redis://user:hunter2@cache.example/0"
+    assert queue.search(id)[0].result_location.startswith("in Celery's result backend (redis),")
+    app.backend_cls = app.conf.result_backend = None
+    assert queue.search(id)[0].result_location == "not stored, because Celery has no result backend"
+
+
+def test_an_actor_is_found_by_the_id_of_its_message(queue, broker):
+    queue.route("add", keep=60)
+    queue.route("quiet", keep=60)
+    add = dramatiq.actor(actor_name="add", store_results=True)(lambda a, b: a + b).send(1, 2)
+    quiet = dramatiq.actor(actor_name="quiet")(lambda: None).send()
+    queue.drain()
+    assert found(queue, add.message_id) == [("done", add.message_id)]
+    assert queue.search(add.message_id)[0].result_location.startswith("in Dramatiq's StubBackend")
+    assert queue.search(quiet.message_id)[0].result_location.startswith("not stored")
+
+
+def test_a_task_that_was_pushed_by_name_is_found_by_the_id_that_it_ran_under(shop, celery, queue):
+    ran_as = []
+    celery.task(name="note")(lambda number: (ran_as.append(current_task.request.id), 1 / number))
+    with shop.begin() as session:
+        for number in (1, 0):
+            shop.push_named(session, "note", {"number": number})
+    shop.drain()
+    assert [found(shop, id) for id in ran_as] == [[("done", ran_as[0])], [("failed", ran_as[1])]]
+    assert [len(queue.search(id)) for id in ran_as] == [1, 1]
+    assert queue.search(f"{'0' * 8}{ran_as[0][8:]}") == []
+
+
+def test_a_native_job_that_has_taken_the_name_of_a_task_has_its_own_result(shop, celery, queue):
+    id = celery.task(name="add")(lambda a, b: None).delay(1, 2).id
+    shop.cancel(job := shop.search(id)[0].id)
+
+    @shop.job(name="add")
+    def add(a: int, b: int) -> int:
+        return a + b
+
+    with pytest.raises(ArgumentError, match="b is of type str"):
+        shop.failed.retry(id=job, arguments={"b": "5"})
+    shop.failed.retry(id=job, arguments={"b": 5})
+    shop.drain()
+    assert (shop.result(job), queue.result(job), found(shop, id)) == (6, 6, [("done", id)])
+
+
+@pytest.mark.parametrize("send", ["by position", "by keyword", "without the code"])
+def test_a_changed_task_keeps_its_id_and_its_chain(shop, celery, make_app, database, send):
+    got = []
+
+    @celery.task(name="split", bind=True)
+    def split(self, total, parts, at=None):
+        got.append((self.request.id, self.request.argsrepr, at))
+        return total / parts
+
+    report = celery.task(name="report")(lambda share: got.append(share))
+    if send == "without the code":
+        with Queue(database.url) as producer:
+            attach(other := make_app("other"), producer)
+            id = other.send_task("split", (6, 0), link=report.s()).id
+    else:
+        id = chain(split.s(6, 0) if send == "by position" else split.s(total=6, parts=0), report.s()).delay().parent.id
+    shop.drain()
+    at = datetime(2026, 1, 31, tzinfo=UTC)
+    shop.failed.retry(id=shop.search(id, state="failed")[0].id, arguments={"parts": 2, "at": at})
+    shop.drain().assert_all_done()
+    assert got[1:] == [(id, "(changed by a retry)", at), 3]
+    assert celery.AsyncResult(id).result == 3
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"arguments": {"prats": 2}}, "has no parameter 'prats'"),
+        ({"arguments": {"$message": 2}}, "has no parameter"),
+        ({"arguments": {"parts": object()}}, "cannot serialize 'parts'"),
+        ({"arguments": {"*args": 2}}, "has no parameter"),
+        ({"unset": ["total"]}, "is missing the argument 'total'"),
+    ],
+)
+def test_a_change_that_does_not_fit_the_task_is_refused(shop, celery, changes, words):
+    id = celery.task(name="split")(lambda total, parts: 1 / 0).delay(6, 0).id
+    shop.drain()
+    (job,) = shop.search(id)
+    with pytest.raises(ArgumentError, match=words):
+        shop.failed.retry(id=job.id, **changes)
+    assert shop.search(id) == [job]
+
+
+def test_removing_a_positional_argument_does_not_shift_the_others(shop, celery):
+    got = []
+    id = celery.task(name="note")(lambda first=0, second=0: got.append((first, second))).delay(1, 2).id
+    shop.cancel(job := shop.search(id)[0].id)
+    shop.failed.retry(id=job, unset=["first"])
+    shop.drain()
+    assert got == [(0, 2)]
+
+
+@pytest.mark.parametrize("shop", ["encrypted"], indirect=True)
+def test_the_new_secret_of_a_task_is_encrypted(shop, celery):
+    got = []
+
+    @celery.task(name="reset")
+    def reset(user, token: Annotated[str, Sensitive]):
+        got.append(token)
+
+    shop.cancel(job := shop.search(reset.delay(1, "hunter1").id)[0].id)
+    shop.failed.retry(id=job, arguments={"token": "hunter2"})
+    with shop.begin() as session:
+        assert "hunter" not in dump(session.connection(), shop) + json.dumps(shop.arguments(job))
+    shop.drain()
+    assert got == ["hunter2"]
+
+
+def test_a_changed_actor_keeps_its_message_id_and_its_pipeline(queue, broker):
+    got = []
+    split = dramatiq.actor(actor_name="split", max_retries=0, store_results=True)(lambda total, parts: total / parts)
+    report = dramatiq.actor(actor_name="report")(lambda share: got.append(share))
+    message = (split.message(6, 0) | report.message()).run().messages[0]
+    queue.drain()
+    queue.failed.retry(id=queue.search(message.message_id, state="failed")[0].id, arguments={"parts": 2})
+    queue.drain().assert_all_done()
+    assert (got, message.get_result()) == ([3], 3)
