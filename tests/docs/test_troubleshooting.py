@@ -11,7 +11,7 @@ from typing import Any
 from sqlalchemy import Engine
 
 import sqlqueue
-from sqlqueue import Queue, Reason
+from sqlqueue import JobContext, Queue, Reason, Steps
 from tests.support.rows import jobs_in, put
 from tests.support.workers import push
 
@@ -52,6 +52,36 @@ def test_each_query_finds_what_it_is_for(observer: Engine, queue: Queue) -> None
         ask(deletion.replace("42", str(id)))
     assert list(jobs_in(observer, queue)) == [held, tried]
     assert push(queue, "a") > [tried], "its key is free"
+
+
+def test_the_query_for_retries_leaves_out_jobs_that_wait_for_something_else(observer: Engine, queue: Queue) -> None:
+    @queue.job(name="waits", backoff=Steps([0]))
+    def waits(context: JobContext, how: str) -> None:
+        if context.attempt == 1:
+            raise ValueError("no")
+        if how == "sleep":
+            context.sleep("an hour", 3600)
+        elif how == "signal":
+            context.wait_for("paid")
+        else:
+            context.receive("answer", "answers")
+
+    @queue.job(name="raises", backoff=Steps([3600]))
+    def raises() -> None:
+        raise ValueError("no")
+
+    with queue.begin() as session:
+        suspended = [waits.push(session, how).id for how in ("sleep", "signal", "mailbox")]
+        retrying = raises.options(ordered_by="key").push(session).id
+        blocked = raises.options(ordered_by="key").push(session).id
+    queue.drain()
+    with observer.connect() as connection:
+        connection.exec_driver_sql(f"UPDATE sqlqueue_jobs SET attempts = 1 WHERE id = {blocked}")
+
+    assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [1] * 5
+    assert [queue.lookup(id).state for id in (*suspended, retrying, blocked)] == [*["delayed"] * 3, "retrying", "blocked"]
+    with observer.connect() as connection:
+        assert [row.id for row in connection.exec_driver_sql(QUERIES[1])] == [retrying]
 
 
 def test_the_words_are_those_of_the_log() -> None:
