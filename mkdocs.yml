@@ -84,6 +84,7 @@ nav:
       - operations/migrations.md
       - operations/upgrading.md
       - operations/monitoring.md
+      - operations/on-call.md
       - operations/logging.md
       - operations/dashboard.md
       - operations/troubleshooting.md

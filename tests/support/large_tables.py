@@ -13,9 +13,11 @@ from sqlqueue import Queue
 from tests.support.internals import tables_of
 
 
-def fill(engine: sa.Engine, queue: Queue, kind: str, count: int, /, *, first: int = 0, **given: Any) -> range:
+def fill(
+    engine: sa.Engine, queue: Queue, kind: str, count: int, /, *, first: int = 0, payload: str = '{"number":#}', **given: Any
+) -> range:
     """
-    Add rows to "jobs", "failed" or "finished", each with its id as the argument `number`. Returns the ids, by default above all others.
+    Add rows to "jobs", "failed" or "finished", each with its id for the # in its payload. Returns the ids, by default above all others.
 
     Push first: the sequence of ids does not know about these rows.
     """
@@ -29,11 +31,11 @@ def fill(engine: sa.Engine, queue: Queue, kind: str, count: int, /, *, first: in
         first = first or 1 + max(
             connection.scalar(sa.select(sa.func.max(one.c.id))) or 0 for one in (tables.jobs, tables.failed, tables.finished)
         )
-        connection.execute(table.insert().values(id=first, payload=f'{{"number":{first}}}', **values))
+        connection.execute(table.insert().values(id=first, payload=payload.replace("#", str(first)), **values))
         present = 1
         while (more := min(present, count - present)) > 0:
             id = table.c.id + present
-            copies = sa.select(id, '{"number":' + sa.cast(id, sa.String(20)) + "}", *(table.c[name] for name in values))
+            copies = sa.select(id, sa.func.replace(payload, "#", sa.cast(id, sa.String(20))), *(table.c[name] for name in values))
             connection.execute(
                 table.insert().from_select(["id", "payload", *values], copies.where(table.c.id.between(first, first + more - 1)))
             )
