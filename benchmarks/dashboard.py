@@ -1,13 +1,14 @@
 """
 How long the dashboard's pages take over a million rows: `python -m benchmarks.dashboard`.
 
-30 % are queued, 10 % failed and 60 % finished. What is searched for is among the oldest rows. Each round has a new `Queue` and dashboard,
-so no count comes from their cache.
+30 % are queued, 10 % failed and 60 % finished. A third of the queued jobs have the payload of a Celery task. What is searched for is among
+the oldest rows of its kind. Each round has a new `Queue` and dashboard, so no count comes from their cache.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import time
 from contextlib import closing
@@ -24,6 +25,11 @@ from .sections import medians, parse_arguments
 from .servers import BenchServers
 from .waiting import empty_bench
 
+TASK = json.dumps(
+    {"$sqlqueue": {"task": {"library": "celery", "id": "4c8aea37-bd43-458c-ac0d-#"}}, "$message": {"headers": "x" * 800}},
+    separators=(",", ":"),
+)
+"""As long as a real one."""
 PATHS = {
     "list": ("/jobs", "/jobs?state=pending", "/jobs?state=running", "/jobs?queue=default", "/jobs?state=finished", "/jobs?before_id=200"),
     "search": ("/jobs?q=number=77", "/jobs?q=77", "/jobs?q=rare", "/jobs?name=rare", "/jobs?queue=small", "/failed?name_part=rare"),
@@ -31,15 +37,18 @@ PATHS = {
 }
 
 
-def prepare(engine: sa.Engine, queue: Queue, rows: int) -> None:
+def prepare(engine: sa.Engine, queue: Queue, rows: int) -> str:
+    """Returns the id of the oldest task."""
     later = datetime.now(UTC) + timedelta(hours=1)
     fill(engine, queue, "jobs", 1, reserved_until=later, available_at=later, attempts=1)
     fill(engine, queue, "failed", 50, name="rare", queue="small")
-    for kind, share in (("finished", 0.6), ("failed", 0.1), ("jobs", 0.3)):
+    for kind, share in (("finished", 0.6), ("failed", 0.1), ("jobs", 0.2)):
         fill(engine, queue, kind, round(rows * share))
+    tasks = fill(engine, queue, "jobs", round(rows * 0.1), payload=TASK)
     if engine.dialect.name == "postgresql":
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.exec_driver_sql("VACUUM ANALYZE")
+    return json.loads(TASK.replace("#", str(tasks[0])))["$sqlqueue"]["task"]["id"]
 
 
 def load(client: TestClient, path: str) -> float:
@@ -60,7 +69,7 @@ def main() -> None:
         medians("dashboard", asked) as found,
     ):
         column = f"{found.uses(servers.get(asked.database))} with {asked.rows:,} rows (s)"
-        prepare(bench.engine, bench.queue, asked.rows)
+        task_id = prepare(bench.engine, bench.queue, asked.rows)
         for _ in range(asked.rounds):
             with Queue(bench.engine.url.render_as_string(hide_password=False)) as queue:
                 queue.job(name="filler")(lambda number: None)
@@ -68,6 +77,7 @@ def main() -> None:
                 client.get("/jobs?id=1")  # connect, and compile the templates
                 for kind, paths in PATHS.items():
                     found.add(f"the slowest {kind}", column, max(load(client, path) for path in paths))
+                found.add("the search for a task's id", column, load(client, f"/jobs?q={task_id}"))
 
 
 if __name__ == "__main__":
