@@ -7,13 +7,11 @@ from __future__ import annotations
 import importlib
 import logging
 import os
-import re
 import tomllib
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Literal, TypeAlias
 
 import click
@@ -22,6 +20,7 @@ from .._database import missing_file
 from .._queue import Queue, narrowed, parts_of
 from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
+from .app_lookup import APP, import_queue
 from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
@@ -52,7 +51,6 @@ __all__ = [
 Decorator: TypeAlias = Callable[[Any], Any]
 
 PREFIX = "sqlqueue_"
-APP = re.compile(r"(?P<module>[^\W\d]\w*(\.[^\W\d]\w*)*):(?P<path>[^\W\d]\w*(\.[^\W\d]\w*)*)(?P<call>\(\))?")
 # Traceback frames under these paths are not the application's.
 INTERNAL_PATHS = (
     f"{Path(__file__).parent.parent}{os.sep}",
@@ -149,8 +147,9 @@ def _common(name: str, metavar: str, help: str, **settings: Any) -> Decorator:
 takes_app: Decorator = with_options(
     _common(
         "--app",
-        "MODULE:NAME",
-        "Your Queue, an object with a .queue, or a function that returns one, as in shop:create().",
+        "MODULE[:NAME]",
+        "Your Queue, an object with a .queue, or a function that returns one, as in shop:create(). "
+        "A module with one Queue needs no NAME.",
     ),
     _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable.", multiple=True),
     _common("--shard", "NAME,…", "Only these shards of your Queue. Repeatable.  [default: all]", multiple=True),
@@ -285,28 +284,8 @@ def configure(queue: Queue, url: str, source: str) -> None:
 def _load(spec: str, source: str) -> Queue:
     found = APP.fullmatch(spec)
     if found is None:
-        raise WrongUsage(f"{source}: {spec!r} must have the form MODULE:NAME, as in shop.jobs:queue")
+        raise WrongUsage(f"{source}: {spec!r} must have the form MODULE or MODULE:NAME, as in shop.jobs:queue")
     add_current_directory()
     setting = f"{source} {spec}"
     with user_code(setting):
-        value: Any = importlib.import_module(found["module"])
-        for name in found["path"].split("."):
-            if not hasattr(value, name):
-                raise WrongUsage(f"{setting}: {_missing(name, value)}")
-            value = getattr(value, name)
-        value = value() if found["call"] else value
-        queue = value if isinstance(value, Queue) else getattr(value, "queue", None)
-    if isinstance(queue, Queue):
-        return queue
-    hint = "; if it is a function that returns one, write it with ()" if callable(value) and not found["call"] else ""
-    raise WrongUsage(f"{setting}: this is a {type(value).__name__}, neither a Queue nor an object with a .queue{hint}")
-
-
-def _missing(name: str, value: object) -> str:
-    if not isinstance(value, ModuleType):
-        return f"an object of the class {type(value).__name__} has no attribute {name}"
-    message = f"the module {value.__name__} has no attribute {name}"
-    if queues := [name for name, found in vars(value).items() if isinstance(found, Queue)]:
-        return f"{message}; its queues are: {', '.join(queues)}"
-    # Another module of the same name may shadow the intended one.
-    return f"{message}; it was loaded from {getattr(value, '__file__', 'Python itself')}"
+        return import_queue(found, setting)

@@ -119,8 +119,8 @@ def test_the_app_comes_from_the_environment_or_from_pyproject(shop: Path) -> Non
 @pytest.mark.parametrize(
     ("spec", "message"),
     [
-        ("shop", "'shop' must have the form MODULE:NAME, as in shop.jobs:queue"),
-        ("shop:queue(1)", "must have the form MODULE:NAME"),
+        ("shop", "the module shop has several queues; name one: shop:queue, shop:prefixed, shop:homeless"),
+        ("shop:queue(1)", "must have the form MODULE or MODULE:NAME, as in shop.jobs:queue"),
         ("nowhere.jobs:queue", "there is no module nowhere"),
         ("shop.jobs:queue", "there is no module shop.jobs"),
         ("shop:nothing", "the module shop has no attribute nothing; its queues are: queue, prefixed, homeless"),

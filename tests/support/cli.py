@@ -47,6 +47,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]
         monkeypatch.delenv(name, raising=False)
     before = set(sys.modules)
     yield tmp_path
-    for name in set(sys.modules) - before:
-        if str(getattr(sys.modules[name], "__file__", "")).startswith(str(tmp_path)):
+    for name in sorted(set(sys.modules) - before, reverse=True):  # a namespace package needs its parent to tell its path
+        place = getattr(sys.modules[name], "__file__", None) or getattr(sys.modules[name], "__path__", "")
+        if str(tmp_path) in str(place):
             del sys.modules[name]

@@ -1,0 +1,104 @@
+"""
+From the value of `--app` to the application's Queue.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType
+from typing import Any
+
+from .._queue import Queue, parts_of
+from .errors import WrongUsage
+
+__all__ = ["APP", "import_queue"]
+
+DOTTED = r"[^\W\d]\w*(\.[^\W\d]\w*)*"
+APP = re.compile(rf"(?!\w+\()(?P<module>{DOTTED})(:(?P<path>{DOTTED}))?(?P<call>\(\))?")
+
+
+def import_queue(app: re.Match[str], setting: str) -> Queue:
+    """
+    Import the queue that a match of `APP` names.
+
+    Args:
+        setting: what errors begin with, as in "--app shop:queue".
+    """
+    if app["path"]:
+        value: Any = import_module(app["module"])
+        attributes = app["path"].split(".")
+    else:
+        value, attributes = _import_longest(app["module"], is_called=bool(app["call"]))
+    for name in attributes:
+        if not hasattr(value, name):
+            raise WrongUsage(f"{setting}: {_missing(name, value, may_be_module=not app['path'])}")
+        value = getattr(value, name)
+    value = value() if app["call"] else value
+    if not app["path"] and isinstance(value, ModuleType):
+        return _only_queue(value, setting)
+    queue = value if isinstance(value, Queue) else getattr(value, "queue", None)
+    if isinstance(queue, Queue):
+        return queue
+    hint = "; if it is a function that returns one, write it with ()" if callable(value) and not app["call"] else ""
+    raise WrongUsage(f"{setting}: this is a {type(value).__name__}, neither a Queue nor an object with a .queue{hint}")
+
+
+def _import_longest(dotted: str, *, is_called: bool) -> tuple[ModuleType, list[str]]:
+    """
+    Import as much of a dotted name as is a module. Returns that module, and the remaining names.
+    """
+    first, *rest = dotted.split(".")
+    module = import_module(first)
+    # A package's Queue comes before a submodule of the same name, whose import would replace it.
+    while len(rest) > is_called and not _is_queue(vars(module).get(rest[0])):
+        name = f"{module.__name__}.{rest[0]}"
+        if name not in sys.modules and not (hasattr(module, "__path__") and find_spec(name)):
+            break
+        module = import_module(name)
+        del rest[0]
+    return module, rest
+
+
+def _only_queue(module: ModuleType, setting: str) -> Queue:
+    queues = _queues_in(module)
+    name = module.__name__
+    if not queues:
+        advice = f"name an object with a .queue or a function, as in {name}:create()"
+        raise WrongUsage(f"{setting}: the module {name} has no Queue; {advice}; {_origin(module)}")
+    # Neither a second name for a queue nor one of its shards is another queue.
+    distinct = set(queues.values())
+    whole = [queue for queue in distinct if parts_of(queue).root not in distinct - {queue}]
+    if len(whole) > 1:
+        choices = ", ".join(f"{name}:{variable}" for variable in queues)
+        raise WrongUsage(f"{setting}: the module {name} has several queues; name one: {choices}")
+    return whole[0]
+
+
+def _queues_in(module: ModuleType) -> dict[str, Queue]:
+    return {name: value for name, value in vars(module).items() if _is_queue(value)}
+
+
+def _is_queue(value: object) -> bool:
+    return issubclass(type(value), Queue)  # isinstance would evaluate lazy proxies, such as Django's settings
+
+
+def _missing(name: str, value: object, *, may_be_module: bool) -> str:
+    if not isinstance(value, ModuleType):
+        return f"an object of the class {type(value).__name__} has no attribute {name}"
+    message = f"the module {value.__name__} has no attribute {name}"
+    if may_be_module and hasattr(value, "__path__"):
+        message = f"there is no module {value.__name__}.{name}, and {message}"
+    if queues := _queues_in(value):
+        return f"{message}; its queues are: {', '.join(queues)}"
+    return f"{message}; {_origin(value)}"
+
+
+def _origin(module: ModuleType) -> str:
+    """
+    Where a module comes from. Another one of the same name may shadow the intended one.
+    """
+    folders = ", ".join(getattr(module, "__path__", ()))  # a namespace package has no file
+    return f"it was loaded from {getattr(module, '__file__', None) or folders or 'Python itself'}"
