@@ -20,7 +20,7 @@ from .._database import missing_file
 from .._queue import Queue, narrowed, parts_of
 from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
-from .app_lookup import APP, import_queue
+from .app_lookup import APP, import_hint, import_queue
 from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
@@ -89,7 +89,7 @@ def user_code(setting: str) -> Iterator[None]:
         while inside is not None and inside.tb_frame.f_code.co_filename.startswith(INTERNAL_PATHS):
             inside = inside.tb_next
         if inside is None and isinstance(error, ModuleNotFoundError):
-            raise WrongUsage(f"{setting}: there is no module {error.name}") from error
+            raise WrongUsage(f"{setting}: there is no module {error.name}{import_hint(error)}") from error
         if inside is None and isinstance(error, SqlQueueError):
             raise
         try:
@@ -97,7 +97,7 @@ def user_code(setting: str) -> Iterator[None]:
         except ImportError:  # Python 3.15 imports the broken package again while it looks for a hint
             text = f"{''.join(traceback.format_tb(inside))}{type(error).__name__}: {error}\n"
         tell(logging.ERROR, printable(PASSWORD.sub(r"\1:***@", text), keep_newlines=True).removesuffix("\n"))
-        raise WrongUsage(f"{setting}: the error above comes from your code") from error
+        raise WrongUsage(f"{setting}: the error above comes from your code{import_hint(error)}") from error
 
 
 # --- common options

@@ -4,17 +4,20 @@ From the value of `--app` to the application's Queue.
 
 from __future__ import annotations
 
+import os
 import re
 import sys
+from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from .._queue import Queue, parts_of
 from .errors import WrongUsage
 
-__all__ = ["APP", "import_queue"]
+__all__ = ["APP", "import_hint", "import_queue"]
 
 DOTTED = r"[^\W\d]\w*(\.[^\W\d]\w*)*"
 APP = re.compile(rf"(?!\w+\()(?P<module>{DOTTED})(:(?P<path>{DOTTED}))?(?P<call>\(\))?")
@@ -102,3 +105,28 @@ def _origin(module: ModuleType) -> str:
     """
     folders = ", ".join(getattr(module, "__path__", ()))  # a namespace package has no file
     return f"it was loaded from {getattr(module, '__file__', None) or folders or 'Python itself'}"
+
+
+def import_hint(error: BaseException) -> str:
+    """
+    The end of a message about a module that was not found, if it lies near the current directory. Otherwise empty.
+    """
+    name = error.name if isinstance(error, ModuleNotFoundError) else None
+    if not name or "." in name:
+        return ""
+    with suppress(OSError):
+        for folder in ("src", *sorted(os.listdir())):
+            if _is_source_root(folder, name):
+                advice = f"install your project (pip install -e .) or set PYTHONPATH={folder}"
+                return f"; {name} is in {folder}/, so {advice}"
+        if Path.cwd().name == name and os.path.isfile("__init__.py"):
+            return "; the current directory is that package, so run this in its parent"
+    return ""
+
+
+def _is_source_root(folder: str, module: str) -> bool:
+    if folder == "src" and os.path.isdir(f"src/{module}"):  # it may be a namespace package
+        return True
+    if folder != "src" and (folder.startswith(".") or os.path.isfile(f"{folder}/__init__.py")):
+        return False
+    return os.path.isfile(f"{folder}/{module}.py") or os.path.isfile(f"{folder}/{module}/__init__.py")

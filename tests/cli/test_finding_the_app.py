@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import directory, done, refused
+from tests.support.cli import directory, done, refused, run
 from tests.support.cli_process import environment, program
 from tests.support.workers import PATIENCE
 
@@ -88,3 +88,33 @@ def test_a_module_is_enough_in_the_environment_in_pyproject_and_for_child_proces
     done("push", "touch")
     work_off(directory, option)
     assert (directory / "touched").exists()
+
+
+# --- a package that is not on the path
+
+
+@pytest.mark.parametrize(
+    ("file", "folder"),
+    [("src/acme/__init__.py", "src"), ("src/acme/jobs.py", "src"), ("src/acme.py", "src"), ("lib/acme/__init__.py", "lib")],
+)
+@pytest.mark.parametrize("options", ["--app acme.jobs:queue", "--app acme", "--app shop --import acme.jobs", "--app importing"])
+def test_a_missing_module_that_lies_in_a_subdirectory_gets_a_hint(directory, file, folder, options):
+    write(directory, {file: "", "shop.py": QUEUE, "importing.py": f"{IMPORT}queue = Queue('sqlite:///acme.db', imports=['acme'])"})
+    hint = f"there is no module acme; acme is in {folder}/, so install your project (pip install -e .) or set PYTHONPATH={folder}"
+    assert refused(2, "work", *options.split()).endswith(hint)
+
+
+def test_a_package_that_is_named_with_src_and_imports_itself_gets_the_hint(directory):
+    write(directory, {"src/acme/__init__.py": "import acme.jobs"})
+    assert "from your code; acme is in src/, so install" in run("status", "--app", "src.acme:queue").stderr
+
+
+def test_a_command_inside_the_package_gets_a_hint(directory, monkeypatch):
+    write(directory, {"acme/__init__.py": QUEUE})
+    monkeypatch.chdir("acme")
+    assert refused(2, "status", "--app", "acme:queue").endswith("the current directory is that package, so run this in its parent")
+
+
+def test_a_folder_that_is_no_source_root_gets_no_hint(directory):
+    write(directory, {"templates/acme/index.html": "", "shop/__init__.py": "", "shop/acme.py": "", ".cache/acme.py": ""})
+    assert refused(2, "status", "--app", "acme:queue").endswith("there is no module acme")
