@@ -7,16 +7,17 @@ from __future__ import annotations
 import importlib
 import logging
 import os
-import tomllib
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
 
 import click
 
 from .._database import missing_file
+from .._database.dialects.urls import with_paths_from
 from .._queue import Queue, narrowed, parts_of
 from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
@@ -25,6 +26,7 @@ from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
 from .program import Program, main
+from .project import PYPROJECT, find_root, move_to, read_settings
 from .shards import CURRENT_SHARD, HasShards, on_all_shards
 
 __all__ = [
@@ -34,6 +36,7 @@ __all__ = [
     "Program",
     "WrongUsage",
     "configure",
+    "enter_project",
     "find_queue",
     "load_jobs",
     "main",
@@ -41,6 +44,7 @@ __all__ = [
     "open_whole_queue",
     "setting",
     "split_list",
+    "started_in",
     "takes_app",
     "takes_database",
     "tell",
@@ -213,15 +217,16 @@ def find_queue(*, needs_app: bool = False) -> Queue:
         return shard
     prefix = context.obj.get("prefix", PREFIX)
     schema = context.obj.get("schema")
-    names_tables = (prefix, schema) != (PREFIX, None)
+    names_tables = _names_tables(context)
     if names_tables and context.obj["app"] is not None:
         raise WrongUsage("--prefix and --schema cannot be used with --app: your Queue already defines its tables")
+    enter_project()
     app = None if names_tables else setting("app")
     if needs_app and app is None:
         raise WrongUsage("no application: name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)")
     queue = Queue(prefix=prefix, schema=schema) if app is None else _load(*app)
     if (url := setting("url")) is not None:
-        configure(queue, *url)
+        configure(queue, *url, is_from_project=_given("url") is None)
     context.call_on_close(queue.close)
     if names := dict.fromkeys(context.obj["shard"]):
         return narrowed(queue, names) if len(names) > 1 else queue.shard(*names)
@@ -240,32 +245,61 @@ def setting(name: str) -> tuple[str, str] | None:
     """
     Find a setting on the command line, in the environment or in pyproject.toml. Returns its value and its source.
     """
-    given = click.get_current_context().obj[name]
+    if (given := _given(name)) is not None:
+        return given
+    enter_project()
+    start = started_in()
+    label = PYPROJECT if start is None else os.path.relpath(PYPROJECT, start)
+    settings = read_settings(Path(PYPROJECT), label)
+    return (settings[name], f"{name} in {label}") if name in settings else None
+
+
+def _given(name: str) -> tuple[str, str] | None:
+    value = click.get_current_context().obj[name]
     variable = f"SQLQUEUE_{name.upper()}"
-    if given is not None:
-        return given, f"--{name}"
-    if os.environ.get(variable):
-        return os.environ[variable], variable
-    settings = _read_pyproject()
-    return (settings[name], f"{name} in pyproject.toml") if name in settings else None
+    if value is not None:
+        return value, f"--{name}"
+    return (os.environ[variable], variable) if os.environ.get(variable) else None
 
 
-def _read_pyproject() -> dict[str, str]:
-    path = Path("pyproject.toml")
-    try:
-        project = tomllib.loads(path.read_text(encoding="utf-8")) if path.is_file() else {}
-    except (ValueError, OSError) as error:
-        raise WrongUsage(f"pyproject.toml cannot be read: {error}") from error
-    settings = project.get("tool", {}).get("sqlqueue", {})
-    has_known_keys = isinstance(settings, dict) and settings.keys() <= {"app", "url"}
-    if not has_known_keys or not all(type(item) is str for item in settings.values()):
-        raise WrongUsage("pyproject.toml: [tool.sqlqueue] accepts only app and url, and both must be strings")
-    return dict(settings)
+def enter_project() -> None:
+    """
+    In a subdirectory of the project that the command needs, change to its root until the command ends.
+
+    Only then do the application's relative paths, such as that of a SQLite file, mean what they mean in the root.
+    """
+    context = click.get_current_context()
+    if "started_in" in context.obj:  # child processes inherit it, and the directory too
+        return
+    context.obj["started_in"] = None
+    sources = {name: _given(name) for name in (["url"] if _names_tables(context) else ["app", "url"])}
+    given = {name: None if found is None else found[0] for name, found in sources.items()}
+    if (root := find_root(given, partial(tell, logging.WARNING))) is None:
+        return
+    context.obj["started_in"] = start = Path.cwd()
+    move_to(root)
+    if not context.obj.get("owns_process"):
+        context.find_root().call_on_close(partial(os.chdir, start))
 
 
-def configure(queue: Queue, url: str, source: str) -> None:
+def started_in() -> Path | None:
+    """
+    The directory in which the command was typed, if `enter_project` has left it.
+    """
+    start: Path | None = click.get_current_context().obj.get("started_in")
+    return start
+
+
+def _names_tables(context: click.Context) -> bool:
+    return (context.obj.get("prefix", PREFIX), context.obj.get("schema")) != (PREFIX, None)
+
+
+def configure(queue: Queue, url: str, source: str, *, is_from_project: bool = False) -> None:
     """
     Give the queue a database. An error never shows the URL, because it holds a password.
+
+    Args:
+        is_from_project: its relative paths start at the project's root, and not where the command was typed.
     """
     if url.startswith("env:"):
         variable = url.removeprefix("env:")
@@ -273,8 +307,9 @@ def configure(queue: Queue, url: str, source: str) -> None:
         if not url:
             raise WrongUsage(f"{source}: the environment variable {variable} is not set")
         source = f"{source} ({variable})"
+    start = None if is_from_project else started_in()
     try:
-        queue.reconfigure(url)
+        queue.reconfigure(url if start is None else with_paths_from(start, url))
     except OptionError as error:
         raise WrongUsage(f"{source}: {str(error).removeprefix('url: ')}") from error
     except ValueError:

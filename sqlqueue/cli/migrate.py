@@ -6,6 +6,7 @@ Both import Alembic when they run, so that workers do not load it.
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from .._queue import Queue, parts_of
 from ..errors import SqlQueueError
 from ..migrations._citus import render_triggers, unprotected_tables
 from ._types import choice
-from .app import WrongUsage, find_queue, open_queue, takes_database
+from .app import WrongUsage, find_queue, open_queue, started_in, takes_database
 from .output import printable
 
 __all__ = ["install", "migrate"]
@@ -39,7 +40,7 @@ Upgrade Alembic, or add these lines at the top of env.py (with Flask-Alembic, of
     "--dir",
     "directory",
     type=click.Path(path_type=Path),
-    help="The directory of alembic.ini.  [default: the current one]",
+    help="The directory of alembic.ini.  [default: the current one, or the project's root]",
 )
 @click.option("--head", metavar="REVISION", help="The parent revision, if the project has several heads.")
 @takes_database
@@ -53,13 +54,16 @@ def install(directory: Path | None, head: str | None) -> None:
     from ..install import needs_exclusion, write_repair, write_revision
 
     queue = find_queue()
-    revision = write_revision(queue, directory or Path(), head=head)
+    project = _alembic_directory(directory)
+    if directory is None and (start := started_in()) not in (None, project):
+        directory = Path(os.path.relpath(project, start))
+    revision = write_revision(queue, project, head=head)
     if not revision.is_new and (defects := _defects_if_reachable(queue)):
         click.echo(printable("; ".join(dict.fromkeys(map(str, defects)))))
-        revision = write_repair(queue, directory or Path(), head=head)
+        revision = write_repair(queue, project, head=head)
         if not revision.is_new:
             click.echo("if the revision that repairs this is applied already, run: sqlqueue migrate")
-    if needs_exclusion(directory or Path()):
+    if needs_exclusion(project):
         click.echo(OLD_ALEMBIC_WARNING, err=True)
     outcome = "written" if revision.is_new else "the project has this revision already"
     click.echo(f"{outcome}: {printable(str(revision.path))}")
@@ -69,6 +73,19 @@ def install(directory: Path | None, head: str | None) -> None:
         place = "" if directory is None else f"cd {printable(str(directory))} && "
         command = f"{place}alembic upgrade {'heads' if head else 'head'}"
     click.echo(f"to apply it{' on each shard' if queue.shards else ''}, run: {command}")
+
+
+def _alembic_directory(given: Path | None) -> Path:
+    """
+    Where to look for Alembic's configuration. The directory in which the command was typed comes before the root.
+    """
+    start = started_in()
+    if start is None:
+        return given or Path()
+    if given is not None:
+        return start / given
+    has_own = (start / "alembic.ini").is_file() or (start / "migrations/script.py.mako").is_file()
+    return start if has_own else Path()
 
 
 def _defects_if_reachable(queue: Queue) -> list[Defect]:

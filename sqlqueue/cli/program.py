@@ -112,7 +112,8 @@ def main() -> None:
     A job queue in your SQL database.
 
     Most commands need to know your application or your database. Give them with --app and --url, with the environment
-    variables SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml.
+    variables SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml. A command that
+    uses the pyproject.toml of a parent directory runs in that directory.
 
     Exit codes: 0 success, 1 failure, 2 wrong usage.
     """

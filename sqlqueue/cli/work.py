@@ -33,7 +33,18 @@ from .._worker.group.reporter import Reporter
 from .._worker.worker import settings_of
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
-from .app import Failure, Program, WrongUsage, load_jobs, main, open_whole_queue, split_list, takes_app, tell
+from .app import (
+    Failure,
+    Program,
+    WrongUsage,
+    enter_project,
+    load_jobs,
+    main,
+    open_whole_queue,
+    split_list,
+    takes_app,
+    tell,
+)
 from .forks import forking, preparing_forks
 from .logs import log_to_stderr, use_json
 
@@ -203,6 +214,7 @@ def work(
     options["queues"] = _parse_queues(queues)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
+    enter_project()  # also in a supervisor, whose workers start in its directory
     app = _Application(dict(context.obj), imports, verbose, has_metrics=metrics_port is not None, forks=fork)
     supervises = processes is not None or reload
     # A supervisor needs the application only for metrics.

@@ -4,10 +4,15 @@ How the commands find the application: by its module alone, and from anywhere in
 
 from __future__ import annotations
 
+import os
 import subprocess
+import sys
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
+from alembic import command
+from alembic.config import Config
 
 from tests.support.cli import directory, done, refused, run
 from tests.support.cli_process import environment, program
@@ -118,3 +123,138 @@ def test_a_command_inside_the_package_gets_a_hint(directory, monkeypatch):
 def test_a_folder_that_is_no_source_root_gets_no_hint(directory):
     write(directory, {"templates/acme/index.html": "", "shop/__init__.py": "", "shop/acme.py": "", ".cache/acme.py": ""})
     assert refused(2, "status", "--app", "acme:queue").endswith("there is no module acme")
+
+
+# --- from a subdirectory
+
+APP = "[tool.sqlqueue]\napp = 'acme:queue'\n"
+URL = "[tool.sqlqueue]\nurl = 'sqlite:///set.db'\n"
+
+
+@pytest.fixture
+def below(directory, monkeypatch):
+    """The current directory, two levels below a project's root."""
+    write(directory, {"pyproject.toml": APP, "acme.py": QUEUE + JOB, "docs/guides/index.md": ""})
+    monkeypatch.chdir("docs/guides")
+    return directory / "docs/guides"
+
+
+@pytest.mark.parametrize(
+    ("files", "options", "database"),
+    [
+        ({}, "", "acme.db"),
+        ({"acme.py": f"{IMPORT}import sqlalchemy\nqueue = Queue(sqlalchemy.create_engine('sqlite:///engine.db'))"}, "", "engine.db"),
+        ({"docs/guides/acme.py": "1 / 0"}, "", "acme.db"),
+        ({"pyproject.toml": URL}, "", "set.db"),
+        ({"pyproject.toml": URL}, "--app acme:queue", "set.db"),
+        ({"pyproject.toml": URL}, "--prefix other_", "set.db"),
+        ({}, "--app acme:queue", "acme.db"),
+    ],
+)
+def test_a_command_in_a_subdirectory_uses_the_database_of_the_root(directory, below, files, options, database):
+    write(directory, files)
+    sys.path.insert(0, str(below))  # as with `python -m`
+    done("migrate", *options.split())
+    assert databases(directory) == [database]
+    assert Path.cwd() == below
+
+
+@pytest.mark.parametrize("url", ["sqlite:///here.db", "sqlite:///file:here.db?uri=true", "env:HERE", None])
+def test_a_path_in_a_given_url_starts_where_the_command_was_typed(directory, below, url):
+    variables = {"HERE" if url else "SQLQUEUE_URL": "sqlite:///here.db"}
+    done("migrate", *(["--url", url] if url else []), env=variables)
+    assert databases(directory) == ["docs/guides/here.db"]
+
+
+def test_the_urls_of_copy_start_where_the_command_was_typed(directory, below):
+    urls = ["sqlite:///old.db", "sqlite:///new.db"]
+    for url in urls:
+        done("migrate", "--url", url)
+    done("copy", *urls)
+    assert databases(directory) == ["docs/guides/new.db", "docs/guides/old.db"]
+
+
+@pytest.mark.parametrize("option", CHILDREN)
+@pytest.mark.parametrize(("url", "database"), [([], "acme.db"), (["--url=sqlite:///here.db"], "docs/guides/here.db")])
+def test_child_processes_use_the_same_database(directory, below, option, url, database):
+    write(directory, {"acme.py": f"{QUEUE}{JOB}@queue.job(name='reads')\ndef reads(): queue.stats()\n"})
+    done("migrate", *url)
+    done("push", "touch", *url)
+    done("push", "reads", *url)
+    work_off(below, option, *url)
+    assert (directory / "touched").exists()
+    assert done("status", *url).startswith("no jobs\n0 failed")
+    assert databases(directory) == [database]
+
+
+def test_an_application_in_the_subdirectory_keeps_its_own_database(directory, below):
+    write(directory, {"pyproject.toml": URL, "docs/guides/example.py": QUEUE})
+    result = run("migrate", "--app", "example:queue")
+    assert result.stderr == "warning: url in ../../pyproject.toml is not used, because example is in the current directory\n"
+    assert databases(directory) == ["docs/guides/acme.db"]
+
+
+def test_a_command_that_needs_nothing_of_the_project_stays_where_it_is(directory, below):
+    sys.path.append(str(directory))  # it is installed
+    done("migrate", "--app", "acme:queue")
+    assert databases(directory) == ["docs/guides/acme.db"]
+    write(directory, {"pyproject.toml": "[tool"})
+    done("status", "--app", "acme:queue", "--url", "sqlite:///acme.db")
+
+
+def test_a_module_in_the_subdirectory_can_still_be_imported(below):
+    write(below, {"extra.py": ""})
+    done("migrate")
+    work_off(below, "--import=extra")
+
+
+@pytest.mark.parametrize("boundary", ["docs/pyproject.toml", "docs/guides/pyproject.toml", "docs/.git/HEAD", "docs/guides/.git"])
+def test_the_search_ends_at_another_project(directory, below, boundary):
+    write(directory, {boundary: ""})
+    assert refused(2, "migrate").startswith("no database")
+
+
+@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can give a file away")
+def test_the_settings_of_a_stranger_are_not_used(directory, below):
+    os.chown(directory / "pyproject.toml", 12345, -1)
+    assert "../../pyproject.toml is not used, because it belongs to another user" in run("migrate").stderr
+    assert databases(directory) == []
+    os.chown(below, 12345, -1)
+    done("migrate")
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ("[tool", "../../pyproject.toml cannot be read"),
+        ("[tool.sqlqueue]\nap = ''", "../../pyproject.toml: [tool.sqlqueue] accepts only"),
+        ("[tool.sqlqueue]\napp = 'nowhere'", "app in ../../pyproject.toml nowhere: there is no module nowhere"),
+    ],
+)
+def test_an_error_names_the_file_that_was_found(directory, below, content, message):
+    write(directory, {"pyproject.toml": content})
+    assert refused(2, "status").startswith(message)
+
+
+@pytest.mark.parametrize(
+    ("project", "options", "advice"),
+    [("", [], "cd ../.. && alembic"), ("docs/guides", [], "run: alembic"), ("docs/db", ["--dir", "../db"], "cd ../db && alembic")],
+)
+def test_install_finds_the_alembic_project(directory, below, project, options, advice):
+    for folder in {directory, directory / project}:
+        folder.mkdir(exist_ok=True)
+        command.init(Config(folder / "alembic.ini"), str(folder / "migrations"))
+    assert f"{advice} upgrade head" in done("install", *options)
+    assert [path.parent for path in directory.rglob("versions/*.py")] == [directory / project / "migrations/versions"]
+
+
+def test_a_certificate_in_a_given_url_starts_where_the_command_was_typed(below):
+    write(below, {"client.pem": ""})
+    done("migrate", "--sql", "--dialect=postgresql", "--url=postgresql:///acme?sslcert=client.pem&sslrootcert=system")
+    assert unquote(repr(sys.modules["acme"].queue)).endswith(f"?sslcert={below}/client.pem&sslrootcert=system>")
+
+
+def test_a_folder_that_is_named_like_the_package_is_no_application(directory, below):
+    write(below, {"acme/index.md": ""})
+    done("migrate", "--app", "acme:queue")
+    assert databases(directory) == ["acme.db"]

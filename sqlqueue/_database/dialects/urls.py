@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 from importlib.util import find_spec
 from pathlib import Path
+from urllib.parse import quote
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine, make_url
@@ -30,6 +31,7 @@ __all__ = [
     "has_server",
     "missing_file",
     "read_url",
+    "with_paths_from",
 ]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
@@ -47,6 +49,7 @@ ASYNC_DRIVERS = {
     "sqlite": ("aiosqlite",),
     **dict.fromkeys(INNODB, ("asyncmy", "aiomysql")),
 }
+FILE_OPTIONS = ("sslrootcert", "sslcert", "sslkey", "sslcrl", "passfile", "ssl_ca", "ssl_cert", "ssl_key")
 OFFLINE_URLS = {name: f"{name}+{database.driver}://" for name, database in DATABASES.items()}
 """For DDL without a connection: the names that a user may give, and the dialect behind each."""
 
@@ -142,6 +145,26 @@ def read_url(url: str | URL) -> URL:
         url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
         url = url.removeprefix(BROKER_SCHEME)
     return make_url(url)
+
+
+def with_paths_from(directory: Path, text: str) -> URL:
+    """
+    Parse a URL whose relative paths start at this directory: that of a SQLite file, and those of certificates.
+
+    Raises:
+        OptionError: as `consumer_url`.
+    """
+    is_file = not has_server(consumer_url(text))
+    url = read_url(text)
+    file = url.database or ""
+    if not is_file:
+        paths = {name: directory / str(url.query[name]) for name in FILE_OPTIONS if name in url.query}
+        # Not each value is a path: sslrootcert may be "system".
+        return url.update_query_dict({name: str(path) for name, path in paths.items() if os.path.isfile(path)})
+    if not file.startswith("file:"):
+        return url.set(database=str(directory / file))
+    path = file.removeprefix("file:")
+    return url if path.startswith("/") else url.set(database=f"file:{quote(directory.as_posix())}/{path}")
 
 
 def async_url(given: URL, url: URL) -> URL:
