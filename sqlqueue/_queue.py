@@ -72,6 +72,7 @@ from ._jobs.options import (
 from ._jobs.parsing import parse_timezone
 from ._jobs.registry import Registry, check_event
 from ._jobs.session_types import AnySession
+from ._jobs.url_objects import URLText
 from ._jobs.workflows import Batch, Chain, shards_in
 from ._producer.enqueuer import CurrentSession, check_current_session
 from ._producer.pusher import Pusher
@@ -188,7 +189,7 @@ class Queue(QueueNames):
 
     def __init__(
         self,
-        engine: str | URL | Engine | AsyncEngine | None = None,
+        engine: URLText | URL | Engine | AsyncEngine | None = None,
         *,
         imports: Iterable[str] = (),
         metadata: sa.MetaData | None = None,
@@ -209,7 +210,7 @@ class Queue(QueueNames):
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
         lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None,
         encryption_keys: Sequence[str | bytes] | None = None,
-        shards: Mapping[str, str | URL | Engine | AsyncEngine] | None = None,
+        shards: Mapping[str, URLText | URL | Engine | AsyncEngine] | None = None,
     ) -> None:
         if isinstance(imports, str):
             raise OptionError("imports must be a list of module names, got str")
@@ -294,12 +295,12 @@ class Queue(QueueNames):
 
     def configure(
         self,
-        engine: str | URL | Engine | AsyncEngine | None = None,
+        engine: URLText | URL | Engine | AsyncEngine | None = None,
         *,
         session_factory: SessionFactory | None = None,
         current_session: CurrentSession | None = None,
         encryption_keys: Sequence[str | bytes] | None = None,
-        shards: Mapping[str, str | URL | Engine | AsyncEngine] | None = None,
+        shards: Mapping[str, URLText | URL | Engine | AsyncEngine] | None = None,
     ) -> None:
         """
         Set the queue's database or shards and, if given, its session sources and encryption keys.
@@ -346,7 +347,7 @@ class Queue(QueueNames):
             return self
         return parts_of(self._parts.root).shards[str(self._database.on_shard(name).shard)]
 
-    def reconfigure(self, engine: str | URL | Engine | AsyncEngine) -> None:
+    def reconfigure(self, engine: URLText | URL | Engine | AsyncEngine) -> None:
         """
         Change the database of the queue while it is not in use: for programs that take a database URL from their
         command line.

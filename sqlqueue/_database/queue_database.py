@@ -19,6 +19,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._jobs.options import check_shard_name
+from .._jobs.url_objects import URLText, unwrap_url
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine, schema_of
 from .connections import zope
@@ -198,6 +199,7 @@ class QueueDatabase:
             NotConfigured: it was configured with a different database before.
             OptionError: not the URL of a database that sqlqueue serves.
         """
+        engine = unwrap_url(engine)
         source = _source(engine)
         if self.has_shards or (self.source is not None and not _same(self.source, source)):
             raise NotConfigured(
@@ -208,7 +210,7 @@ class QueueDatabase:
         if session_factory is not None:
             self.session_factory = session_factory
 
-    def reconfigure(self, engine: str | URL | Engine | AsyncEngine) -> None:
+    def reconfigure(self, engine: URLText | URL | Engine | AsyncEngine) -> None:
         """
         Change the database of the queue while it is not in use.
         """
@@ -216,7 +218,7 @@ class QueueDatabase:
             raise OptionError("url: this queue has shards, and each has its own database")
         self.close()
         self.lost_claims.clear()
-        self._set_source(engine)
+        self._set_source(unwrap_url(engine))
 
     def close(self) -> None:
         """

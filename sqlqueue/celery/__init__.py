@@ -14,6 +14,7 @@ from kombu.serialization import prepare_accept_content
 
 from celery import Celery
 
+from .._jobs.url_objects import URLText, unwrap_url
 from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
@@ -120,7 +121,7 @@ def _require_attached(app: Celery) -> None:
         )
 
 
-def take_over(app: Celery, broker_url: str, *queues: str) -> int:
+def take_over(app: Celery, broker_url: URLText, *queues: str) -> int:
     """
     Move the waiting messages from the old broker to the queue that the application is attached to.
 
@@ -144,7 +145,7 @@ def take_over(app: Celery, broker_url: str, *queues: str) -> int:
         "transport_options": conf.broker_transport_options,
         "ssl": conf.broker_use_ssl,
     }
-    with kombu.Connection(broker_url, **options) as old:
+    with kombu.Connection(unwrap_url(broker_url), **options) as old:
         for name in dict.fromkeys(names):
             source = app.amqp.queues[name](old.default_channel)
             source.declare()

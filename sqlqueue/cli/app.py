@@ -312,8 +312,6 @@ def configure(queue: Queue, url: str, source: str, *, is_from_project: bool = Fa
         queue.reconfigure(url if start is None else with_paths_from(start, url))
     except OptionError as error:
         raise WrongUsage(f"{source}: {str(error).removeprefix('url: ')}") from error
-    except ValueError:
-        raise WrongUsage(f"{source}: the port is not a number; check that the password is URL-encoded") from None
 
 
 def _load(spec: str, source: str) -> Queue:

@@ -13,6 +13,7 @@ from functools import lru_cache, partial
 from typing import Any
 
 from .._jobs.options import check_text
+from .._jobs.url_objects import URLText, unwrap_url
 from ..errors import OptionError
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
@@ -65,15 +66,16 @@ class Kafka:
 
     def __init__(
         self,
-        servers: str,
+        servers: URLText,
         *,
         config: Mapping[str, Any] | None = None,
         timeout: float | timedelta = 10,
         topic_wait: float | timedelta = TOPIC_WAIT,
     ) -> None:
-        if "@" in check_text(servers, "servers", "a string such as host:9092,other:9092"):
+        text = check_text(unwrap_url(servers), "servers", "a string such as host:9092,other:9092")
+        if "@" in text:
             raise OptionError("servers must not contain credentials: put them into config")
-        self._config = producer_settings(servers, config)
+        self._config = producer_settings(text.removeprefix("kafka://"), config)  # as in pydantic's KafkaDsn
         self._timeout = check_timeout(timeout)
         self._topics = Topics(topic_wait)
 

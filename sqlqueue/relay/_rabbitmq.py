@@ -17,6 +17,7 @@ from itertools import takewhile
 from typing import Any
 from urllib.parse import unquote
 
+from .._jobs.url_objects import URLText, unwrap_url
 from ..errors import OptionError
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
@@ -53,7 +54,7 @@ class RabbitMQ:
 
     def __init__(
         self,
-        url: str,
+        url: URLText,
         *,
         exchange: str = "",
         mandatory: bool = True,
@@ -61,7 +62,7 @@ class RabbitMQ:
         timeout: float | timedelta = 10,
         ssl: Mapping[str, Any] | None = None,
     ) -> None:
-        parts = split_url(url, "amqp", "amqps")
+        parts = split_url(unwrap_url(url), "amqp", "amqps")
         uses_tls = parts.scheme == "amqps"
         host = parts.hostname or "localhost"
         if parts.query:

@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from .._jobs.options import check_integer
+from .._jobs.url_objects import URLText, unwrap_url
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts
 from ._narrowing import send_narrowing
@@ -45,14 +46,15 @@ class RedisStreams:
 
     def __init__(
         self,
-        url: str,
+        url: URLText,
         *,
         maxlen: int | None = None,
         topic_wait: float | timedelta = TOPIC_WAIT,
         timeout: float | timedelta = 10,
     ) -> None:
-        parts = split_url(url, "redis", "rediss", "unix")
-        self._url = url.strip()
+        text: str = unwrap_url(url)
+        parts = split_url(text, "redis", "rediss", "unix")
+        self._url = text.strip()
         self._address = parts.netloc.rpartition("@")[2] + parts.path
         self._maxlen = None if maxlen is None else check_integer(maxlen, "maxlen")
         self._topics = Topics(topic_wait)

@@ -14,6 +14,7 @@ from datetime import timedelta
 from functools import lru_cache, partial
 from typing import Any
 
+from .._jobs.url_objects import URLText, unwrap_url
 from ..errors import OptionError
 from ._clients import TOPIC_WAIT, check_timeout, import_client, one_per_key, unanswered
 from ._destination import Message, Publisher, Receipts
@@ -70,7 +71,7 @@ class SQS:
         self,
         *,
         account: str | None = None,
-        queue_urls: Mapping[str, str] | None = None,
+        queue_urls: Mapping[str, URLText] | None = None,
         topic_wait: float | timedelta = TOPIC_WAIT,
         timeout: float | timedelta = 10,
         **client_options: Any,
@@ -84,11 +85,13 @@ class SQS:
         if not _are_queue_urls(urls):
             example = "https://sqs.eu-west-1.amazonaws.com/123456789012/orders"
             raise OptionError(f"queue_urls must be a dict from topics to URLs like {example}")
-        self._urls = {topic: str(url) for topic, url in urls.items()}
+        self._urls = {topic: str(unwrap_url(url)) for topic, url in urls.items()}
         self._topics = Topics(topic_wait)
         self._account = account
         self._timeout = check_timeout(timeout)
         self._options = client_options
+        if "endpoint_url" in client_options:
+            self._options["endpoint_url"] = unwrap_url(client_options["endpoint_url"])
 
     def __repr__(self) -> str:
         return "<SQS>"
@@ -111,7 +114,7 @@ class SQS:
 def _are_queue_urls(urls: object) -> bool:
     if not isinstance(urls, Mapping):
         return False
-    return all(isinstance(topic, str) and QUEUE_URL.fullmatch(str(url)) for topic, url in urls.items())
+    return all(isinstance(topic, str) and QUEUE_URL.fullmatch(str(unwrap_url(url))) for topic, url in urls.items())
 
 
 @contextmanager

@@ -10,14 +10,21 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, assert_type
 
 import sqlalchemy as sa
+from pydantic import PostgresDsn, SecretStr
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
+from starlette.datastructures import URL, Secret
 
 from sqlqueue import BoundJob, Exponential, Fixed, Job, JobContext, Key, Pushed, Queue, Reason, Steps
 from sqlqueue.events import Event, FinalEvent, JobFailed, JobPushed, JobRetrying, WorkerEvent
 from sqlqueue.middleware import CallNext, FailOn, RateLimited, SkipIf, ThrottlesExceptions, WithoutOverlapping
 
 queue = Queue(imports=["shop.jobs"])
+
+
+def configure(dsn: PostgresDsn, secret: SecretStr, url: URL, hidden: Secret) -> None:
+    Queue(dsn).reconfigure(secret)
+    queue.configure(shards={"eu": url, "us": hidden})
 
 
 @queue.job

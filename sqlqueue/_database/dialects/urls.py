@@ -5,6 +5,7 @@ From a URL or a dialect to the class of its database, and to the URL for the que
 from __future__ import annotations
 
 import os
+import re
 from importlib.util import find_spec
 from pathlib import Path
 from urllib.parse import quote
@@ -49,6 +50,10 @@ ASYNC_DRIVERS = {
     "sqlite": ("aiosqlite",),
     **dict.fromkeys(INNODB, ("asyncmy", "aiomysql")),
 }
+SEVERAL_HOSTS = re.compile(
+    r"(?P<start>postgres[\w+]*://([^@/]*@)?)(?P<hosts>[\w.-]+:\d+(,[\w.-]+(:\d+)?)+)"
+    r"(?P<path>/[^?@]*)?(\?(?P<query>.*))?"
+)
 FILE_OPTIONS = ("sslrootcert", "sslcert", "sslkey", "sslcrl", "passfile", "ssl_ca", "ssl_cert", "ssl_key")
 OFFLINE_URLS = {name: f"{name}+{database.driver}://" for name, database in DATABASES.items()}
 """For DDL without a connection: the names that a user may give, and the dialect behind each."""
@@ -113,6 +118,8 @@ def consumer_url(url: str | URL) -> URL:
         raise OptionError(
             "url: this is not a database URL; use the form postgresql://user:password@host/database"
         ) from None
+    except ValueError:  # its message quotes the port, which may be a part of the password
+        raise OptionError("url: the port is not a number; check that the password is URL-encoded") from None
     scheme = parsed.get_backend_name().lower()
     backend = SCHEMES.get(scheme, scheme)
     if backend not in DATABASES:
@@ -143,8 +150,21 @@ def read_url(url: str | URL) -> URL:
     if isinstance(url, str):
         url = url.strip()
         url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
-        url = url.removeprefix(BROKER_SCHEME)
+        url = _hosts_in_query(url.removeprefix(BROKER_SCHEME))
     return make_url(url)
+
+
+def _hosts_in_query(url: str) -> str:
+    """
+    Move a list of hosts, as libpq and pydantic write it, to the query. SQLAlchemy would read it as one host and port.
+    """
+    found = SEVERAL_HOSTS.fullmatch(url)
+    if found is None:
+        return url
+    options = [f"host={host}" for host in found["hosts"].split(",")]
+    if found["query"]:
+        options.append(found["query"])
+    return f"{found['start']}{found['path'] or '/'}?{'&'.join(options)}"
 
 
 def with_paths_from(directory: Path, text: str) -> URL:
