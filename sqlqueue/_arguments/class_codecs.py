@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
+from .._jobs.wording import class_name, type_name
 from .annotations import UnsupportedAnnotation, is_row
 from .json_codecs import (
     JSON,
@@ -30,7 +31,6 @@ from .json_codecs import (
     any_json,
     checked_container,
     scalar_codec,
-    type_name,
 )
 
 __all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
@@ -42,14 +42,15 @@ def _guarded(step: Callable[[Any], Any], value: object, failure: str, form: str 
     except Misfit:
         raise
     except Exception as error:
-        fault = type_name(error)
+        fault = type_name(error).rpartition(".")[2]
     # Raised outside the except block: errors of other libraries often quote the value, and must not be chained.
     raise Misfit(f"{failure} ({fault})" + (f": write it as in {form}" if form else ""))
 
 
 def _require_instance(value: object, kind: type) -> None:
     if type(value) is not kind and (is_row(type(value)) or not issubclass(type(value), kind)):
-        raise WrongType(value, f"not {kind.__name__}")
+        is_namesake = type_name(value).endswith(f".{kind.__name__}")
+        raise WrongType(value, f"not {class_name(kind) if is_namesake else kind.__name__}")
 
 
 FORMS: dict[type, str] = {

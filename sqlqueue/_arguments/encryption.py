@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import Any
 
 from .._jobs.extras import install_command
+from .._jobs.wording import type_name
 from ..errors import ArgumentError, NotConfigured, OptionError
 from .serialization import HIDDEN, RESERVED, from_json, to_json
 
@@ -176,7 +177,7 @@ def _checked(keys: object) -> list[bytes]:
 def _decoded(key: object, name: str) -> bytes:
     text = key.decode("latin-1") if isinstance(key, bytes) else key
     if not isinstance(text, str):
-        cause = f"is of type {type(key).__name__}"
+        cause = f"is of type {type_name(key)}"
     elif not (text := text.strip()):
         cause = "is empty, perhaps because of a final comma or an unset variable"
     elif "," in text:

@@ -13,6 +13,7 @@ from functools import partial
 from math import isfinite
 from typing import Any, TypeAlias
 
+from .._jobs.wording import type_name
 from .annotations import is_row
 
 __all__ = [
@@ -33,7 +34,6 @@ __all__ = [
     "list_codec",
     "scalar_codec",
     "sequence_codec",
-    "type_name",
     "union_codec",
 ]
 
@@ -87,13 +87,6 @@ class Codec:
     """Whether `decode` returns anything other than the JSON itself."""
 
 
-def type_name(value: object) -> str:
-    """
-    The name of a value's type, whatever its metaclass does.
-    """
-    return str(type.__dict__["__name__"].__get__(type(value)))
-
-
 def as_dict(value: Mapping[Any, Any]) -> dict[Any, Any]:
     """
     The entries of a mapping. Refuses one that holds more than a dict can, such as a form with a repeated field.
@@ -140,7 +133,20 @@ def as_base(value: Any) -> Any:
         for base, convert in _BASES:
             if issubclass(kind, base):
                 return as_base(convert(value))
+        if "numpy" in sys.modules:
+            return _from_numpy(value)
     return value
+
+
+def _from_numpy(value: Any) -> Any:
+    """
+    A boolean or number of numpy as Python's, or else the value itself. Only float64 is a subclass of Python's type.
+    """
+    is_scalar = issubclass(type(value), getattr(sys.modules["numpy"], "generic", ()))
+    if not is_scalar or value.dtype.kind not in "biuf":  # the item of a timedelta64 may be an int too
+        return value
+    item = value.item()
+    return as_base(item) if type(item) in JSON_TYPES else value  # a longdouble does not fit into a float
 
 
 def scalar_codec(name: str, *kinds: type, values: Collection[Any] | None = None) -> Codec:

@@ -17,10 +17,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NoReturn
 
+from .._jobs.wording import type_name
 from ..errors import ArgumentError
 from .annotations import UnsupportedAnnotation, is_row, parts_of
 from .codec_choice import codec_for
-from .json_codecs import JSON, MAX_LEVELS, Misfit, as_dict, type_name
+from .json_codecs import JSON, MAX_LEVELS, Misfit, as_dict
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [

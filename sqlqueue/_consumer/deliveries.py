@@ -24,6 +24,7 @@ from .._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
+from .._jobs.wording import type_name
 from .._lifecycle.transition import FollowUp
 from .._runs.held_job import HeldJob
 from .._runs.report import NO_REPORT, RunReport
@@ -195,7 +196,7 @@ class Deliveries:
         if isinstance(error, BaseException):
             return Failure.from_exception(error, with_message=not is_sensitive)
         if not isinstance(error, str):
-            raise OptionError(f"error must be an exception or a string, got {type(error).__name__}")
+            raise OptionError(f"error must be an exception or a string, got {type_name(error)}")
         return Failure.from_text(NOT_RECORDED if is_sensitive else error)
 
 

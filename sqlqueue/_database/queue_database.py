@@ -20,6 +20,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._jobs.options import check_shard_name
 from .._jobs.url_objects import URLText, unwrap_url
+from .._jobs.wording import type_name
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine, schema_of
 from .connections import zope
@@ -483,7 +484,7 @@ def _source(engine: Any) -> URL | Engine:
     sync = getattr(engine, "sync_engine", None)
     if isinstance(sync, Engine):
         return sync
-    raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type(engine).__name__}")
+    raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type_name(engine)}")
 
 
 def _same(source: URL | Engine | None, other: URL | Engine | None) -> bool:

@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._jobs.wording import type_name
 from .._patches.session_scopes import registered
 from .greenlets import await_only
 from .pool_shares import take_share
@@ -128,7 +129,7 @@ def checked_session(made: Any) -> Session:
     """
     session = made() if isinstance(made, scoped_session) else made
     if not isinstance(session, Session):
-        raise TypeError(f"session_factory must return a Session, got {type(session).__name__}")
+        raise TypeError(f"session_factory must return a Session, got {type_name(session)}")
     if session.in_transaction():
         # A scoped_session may hold what an earlier handler of this thread has left, which must not be committed.
         session.rollback()

@@ -17,6 +17,7 @@ from typing import TypeAlias
 from .._telemetry.logs import log
 from ..errors import OptionError
 from .parsing import parse_duration
+from .wording import type_name
 
 __all__ = [
     "MAX_DELAY",
@@ -50,7 +51,7 @@ def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = MA
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, int | float):
-        raise OptionError(f"{name} must be a number of seconds or a timedelta, got {type(value).__name__}")
+        raise OptionError(f"{name} must be a number of seconds or a timedelta, got {type_name(value)}")
     # Compared before it is converted: an int may be larger than any float. NaN fails here too.
     if not minimum <= value <= maximum:
         raise OptionError(f"{name} must be between {minimum:g} and {maximum:g} seconds")
@@ -77,7 +78,7 @@ def read_delay(value: object) -> float:
         return seconds(value, "delay")
     except (ValueError, OverflowError):
         kind = "a number of seconds, a timedelta or a Retry-After header"
-        raise InvalidDelay(f"delay must be {kind}, and at most 100 years; this {type(value).__name__} is not") from None
+        raise InvalidDelay(f"delay must be {kind}, and at most 100 years; this {type_name(value)} is not") from None
 
 
 def _parse_delay(text: str) -> float:

@@ -22,6 +22,7 @@ from .backoff import Backoff, Exponential, seconds
 from .middleware import Around
 from .own_headers import TIMEOUT, without_own_headers
 from .signature import signature_of
+from .wording import type_name
 
 if TYPE_CHECKING:
     from .context import JobContext, Layer, Middleware
@@ -98,7 +99,7 @@ def _invalid(name: str, wanted: str, value: object, kind: type | None = None) ->
     """
     The error for an invalid value. It names the value's type, unless that is `kind`, but never the value.
     """
-    got = "" if isinstance(value, kind or ()) else f", got {type(value).__name__}"
+    got = "" if isinstance(value, kind or ()) else f", got {type_name(value)}"
     return OptionError(f"{name} must be {wanted}{got}")
 
 

@@ -34,6 +34,7 @@ from .options import (
 from .signature import UnresolvedAnnotations
 from .stored_keys import Spellings, stored_key
 from .tasks import ADAPTER_JOBS, Library, Task
+from .wording import type_name
 
 __all__ = ["Registry", "check_event"]
 
@@ -603,7 +604,7 @@ def check_event(event: object) -> None:
         if not JOB_NAME.fullmatch(event):
             raise OptionError("event must have a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -")
     elif not is_event_class(event):
-        given = event.__name__ if isinstance(event, type) else f"a {type(event).__name__}"
+        given = event.__name__ if isinstance(event, type) else f"a {type_name(event)}"
         raise RegistrationError(f"an event must be a dataclass or pydantic model, not {given}")
 
 

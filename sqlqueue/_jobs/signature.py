@@ -16,7 +16,7 @@ from typing import Annotated, Any, Optional, ParamSpecArgs, ParamSpecKwargs, Typ
 from .._arguments.annotation_fit import fits
 from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
 from .._arguments.argument_keys import arguments_key
-from .._arguments.json_codecs import JSON, type_name
+from .._arguments.json_codecs import JSON
 from .._arguments.serialization import MESSAGE, RESERVED, REST, Serializer, shown_name, with_types
 from .._arguments.task_payloads import native_call, task_entry
 from .._telemetry.logs import warn
@@ -95,7 +95,7 @@ class Signature:
     def __init__(self, function: Callable[..., Any], *, context_type: type) -> None:
         self._function = function
         self._context_type = context_type
-        self._name: str = getattr(function, "__qualname__", type_name(function))
+        self._name: str = getattr(function, "__qualname__", type(function).__name__)
         self._lock = RLock()
         self._serializers: dict[str, Serializer] = {}
         """The serializer of each argument, by its key in a payload."""
@@ -513,7 +513,7 @@ class Signature:
         except (NameError, AttributeError) as error:  # a forward reference, or a module that is still being imported
             raise UnresolvedAnnotations(f"{place}: its annotation cannot be resolved ({error}).") from error
         except Exception as error:
-            raise RegistrationError(f"{place}: its annotation cannot be read ({type_name(error)})") from error
+            raise RegistrationError(f"{place}: its annotation cannot be read ({type(error).__name__})") from error
 
     def _evaluate(self, parameter: Parameter) -> Any:
         if parameter.annotation is Parameter.empty:

@@ -24,6 +24,7 @@ from .backoff import MAX_DURATION, Backoff, Exponential, delay_after
 from .failure import is_one_of
 from .outcomes import Discard, Fail, Release, Retry, cause_of
 from .signature import Signature, signature_of
+from .wording import type_name
 
 __all__ = [
     "Child",
@@ -149,7 +150,7 @@ def check_wait_time(time: object, option: str) -> float | datetime:
         if abs(seconds - int(datetime.now(UTC).timestamp())) < TIMESTAMP_RANGE:
             raise OptionError(f"{option} looks like a Unix timestamp: pass datetime.fromtimestamp(…, UTC)")
     else:
-        raise OptionError(f"{option} must be a number of seconds, a timedelta or a datetime, got {type(time).__name__}")
+        raise OptionError(f"{option} must be a number of seconds, a timedelta or a datetime, got {type_name(time)}")
     if isinstance(seconds, float) and math.isnan(seconds):
         raise OptionError(f"{option} must not be NaN")
     if seconds > MAX_DURATION:
@@ -236,7 +237,7 @@ class StepFunction:
     ) -> None:
         if not callable(function):
             raise TypeError(
-                f'a step takes a function and its arguments, as in step("bill", bill, 7), got {type(function).__name__}'
+                f'a step takes a function and its arguments, as in step("bill", bill, 7), got {type_name(function)}'
             )
         if isinstance(getattr(function, "signature", None), Signature):  # a job
             function = function.function  # type: ignore[attr-defined]

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar, cast
 from ..errors import ArgumentError, OptionError
 from .job import NOTHING, BoundJob, Job, Pushable, Pushed, PushTarget
 from .options import PushOptions
+from .wording import type_name
 
 if TYPE_CHECKING:
     from .session_types import AnyAsyncSession, AnySession
@@ -220,7 +221,7 @@ def checked_part(item: Any, what: str) -> Any:
         if item.options.on_conflict == "replace":
             raise OptionError(f'on_conflict: {item.name} is part of a chain or batch, where "replace" is not possible')
     elif not isinstance(item, Chain | Batch):
-        given = type(item).__name__
+        given = type_name(item)
         if isinstance(item, Job):
             given = f"the job {item.name}: bind its arguments with {item.name}.bind(…)"
         raise TypeError(f"{what} must be a bound job, a chain or a batch, not {given}")

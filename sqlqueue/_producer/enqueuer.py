@@ -20,6 +20,7 @@ from .._database.connections.sessions import check_session, jobs_bind, sync_sess
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._jobs.context import current_run
 from .._jobs.job import BoundJob, Pushable, Pushed
+from .._jobs.wording import type_name
 from .._jobs.workflows import Workflow, shards_in, with_shard
 from .._patches.sessions import mark_closed_sessions
 from ..errors import LockTimeout, NotTransactional, OptionError
@@ -52,7 +53,7 @@ def check_current_session(source: CurrentSession | None) -> CurrentSession | Non
             "A factory makes a new one, which nobody would commit"
         )
     if source is not None and not callable(source):
-        kind = type(source).__name__
+        kind = type_name(source)
         raise OptionError(f"current_session must be a scoped_session or a function that returns a session, got {kind}")
     return source
 

@@ -18,6 +18,7 @@ from sqlalchemy.orm import Session, scoped_session
 from .._database.connections.sessions import sync_session
 from .._database.queue_database import is_async_instance
 from .._jobs.context import current_run
+from .._jobs.wording import type_name
 from .._patches.sessions import calling_before_end, replacing_begin
 from .after_commit import ON_BEGIN
 from .pending_sends import watch_commit
@@ -125,7 +126,7 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
                 cleanup.callback(event.remove, session, name, block.end_transaction)
             _watch_idle(block, cleanup)
         elif not takes_any_session:
-            raise TypeError(f"joining takes a Session, an AsyncSession or a Connection, got {type(session).__name__}")
+            raise TypeError(f"joining takes a Session, an AsyncSession or a Connection, got {type_name(session)}")
         _blocks.set((*(other for other in _blocks.get() if other.is_open), block))
         try:
             yield

@@ -37,6 +37,7 @@ from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
 from .._jobs.steps import check_step_name
 from .._jobs.stored_keys import former_once_key, stored_once_key
+from .._jobs.wording import type_name
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starting, with_headers, with_shard
 from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
@@ -210,9 +211,7 @@ class Pusher:
         """
         check_job_name(name)
         if not isinstance(payload, Mapping):
-            raise ArgumentError(
-                f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}"
-            )
+            raise ArgumentError(f"payload must be a dict of argument names and JSON values, got {type_name(payload)}")
         text = to_json(encode_untyped(payload))
         job = BoundJob(name, text, self.registry.push_options(name, PushOptions.of(options)), self)
         if self.registry.knows(name):
@@ -241,7 +240,7 @@ class Pusher:
         """
         if not is_event_class(type(event)):
             raise TypeError(
-                f"publish takes an event, an instance of a dataclass or pydantic model, got {type(event).__name__}"
+                f"publish takes an event, an instance of a dataclass or pydantic model, got {type_name(event)}"
             )
         self.registry.import_all()
         jobs = []
@@ -515,7 +514,7 @@ class Pusher:
             filled: a cache of options with their headers filled in, so that equal jobs share that work.
         """
         if not isinstance(job, BoundJob):
-            raise TypeError(f"expected a bound job from job.bind(…), got {type(job).__name__}")
+            raise TypeError(f"expected a bound job from job.bind(…), got {type_name(job)}")
         if job.options.shard is not None and self._database.on_shard(job.options.shard).shard != self.shard:
             raise OptionError(f"shard: {job.name} names another shard than {self.shard}")
         if len(job.payload) > self.max_payload:

@@ -14,6 +14,7 @@ from cronsim import CronSim, CronSimError
 
 from .._jobs.backoff import seconds
 from .._jobs.parsing import parse_duration, parse_timezone
+from .._jobs.wording import type_name
 from .._telemetry.logs import warn
 from ..errors import OptionError
 from .cron import DAYS, normalize, split_timezone, surprises
@@ -72,8 +73,7 @@ def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzin
     """
     if not isinstance(cron, str):
         raise OptionError(
-            f"schedule {name}: a cron expression must be a string, got {type(cron).__name__}; "
-            "for an interval use every="
+            f"schedule {name}: a cron expression must be a string, got {type_name(cron)}; for an interval use every="
         )
     expression, prefixed = split_timezone(cron)
     zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [default]

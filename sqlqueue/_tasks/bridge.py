@@ -22,6 +22,7 @@ from .._jobs.options import PushOptions, check_shard_name, read_options
 from .._jobs.outcomes import Resent, Rewrite, Status
 from .._jobs.session_types import AnySession
 from .._jobs.tasks import Library, Task, may_shift_arguments
+from .._jobs.wording import type_name
 from .._lifecycle.notices import NOTICE_NAMES, notice_of
 from .._producer.pusher import Pusher, SizedJob
 from .._queue import Queue, parts_of
@@ -96,7 +97,7 @@ class Bridge:
         self, queue: Queue, library: Library, tell: Callable[[StoredTask], object], default_shard: str | None
     ) -> None:
         if not isinstance(queue, Queue) or parts_of(queue).database.shard is not None:
-            raise OptionError(f"queue must be a sqlqueue.Queue, and not one of its shards, got {type(queue).__name__}")
+            raise OptionError(f"queue must be a sqlqueue.Queue, and not one of its shards, got {type_name(queue)}")
         self.queue = queue
         self.default_shard = default_shard and check_shard_name(default_shard, "default_shard")
         self._library = library.name

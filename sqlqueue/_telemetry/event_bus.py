@@ -16,6 +16,7 @@ from .. import events
 from .._jobs.delivery import Delivery
 from .._jobs.failure import MAX_CHAIN_LENGTH, Failure, one_line
 from .._jobs.outcomes import Outcome, Status
+from .._jobs.wording import type_name
 from .._runs.held_job import Progress
 from ..errors import RegistrationError
 from ..events import Event
@@ -156,7 +157,7 @@ def plain_function(function: F, what: str) -> F:
         RegistrationError: it cannot be called, or would have to be awaited.
     """
     if not callable(function):
-        raise RegistrationError(f"{what} must be a function, got {type(function).__name__}")
+        raise RegistrationError(f"{what} must be a function, got {type_name(function)}")
     for target in (function, getattr(function, "__call__", None)):  # noqa: B004  # not a test for callability
         if inspect.iscoroutinefunction(target) or inspect.isasyncgenfunction(target):
             raise RegistrationError(f"{what} must be a plain function, but {name_of(function)} is async")
@@ -201,6 +202,6 @@ def name_of(function: object) -> str:
 
 def _leaf_classes(kind: Any) -> list[type[Event]]:
     if not (isinstance(kind, type) and issubclass(kind, Event)):
-        given = kind.__name__ if isinstance(kind, type) else type(kind).__name__
+        given = kind.__name__ if isinstance(kind, type) else type_name(kind)
         raise RegistrationError(f"a listener must be registered for event classes of sqlqueue.events, got {given}")
     return [subclass for subclass in KINDS if issubclass(subclass, kind)]

@@ -15,6 +15,7 @@ from kombu.serialization import prepare_accept_content
 from celery import Celery
 
 from .._jobs.url_objects import URLText, unwrap_url
+from .._jobs.wording import type_name
 from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
@@ -62,7 +63,7 @@ def attach(
         ```
     """
     if not isinstance(app, Celery):
-        raise OptionError(f"attach takes a Celery application and then a Queue, got {type(app).__name__}")
+        raise OptionError(f"attach takes a Celery application and then a Queue, got {type_name(app)}")
     if type(schedules) is not bool or first_priority not in (None, "lowest", "highest"):
         raise OptionError('schedules must be True or False, and first_priority "lowest" or "highest"')
     if hasattr(app, ATTACHED):

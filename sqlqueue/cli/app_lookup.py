@@ -14,6 +14,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from .._jobs.wording import type_name
 from .._queue import Queue, parts_of
 from .errors import WrongUsage
 
@@ -46,7 +47,7 @@ def import_queue(app: re.Match[str], setting: str) -> Queue:
     if isinstance(queue, Queue):
         return queue
     hint = "; if it is a function that returns one, write it with ()" if callable(value) and not app["call"] else ""
-    raise WrongUsage(f"{setting}: this is a {type(value).__name__}, neither a Queue nor an object with a .queue{hint}")
+    raise WrongUsage(f"{setting}: this is a {type_name(value)}, neither a Queue nor an object with a .queue{hint}")
 
 
 def _import_longest(dotted: str, *, is_called: bool) -> tuple[ModuleType, list[str]]:
@@ -90,7 +91,7 @@ def _is_queue(value: object) -> bool:
 
 def _missing(name: str, value: object, *, may_be_module: bool) -> str:
     if not isinstance(value, ModuleType):
-        return f"an object of the class {type(value).__name__} has no attribute {name}"
+        return f"an object of the class {type_name(value)} has no attribute {name}"
     message = f"the module {value.__name__} has no attribute {name}"
     if may_be_module and hasattr(value, "__path__"):
         message = f"there is no module {value.__name__}.{name}, and {message}"

@@ -18,6 +18,7 @@ from .._jobs.options import Key, check_key
 from .._jobs.outcomes import Release
 from .._jobs.stored_keys import shared_key
 from .._jobs.throttles import Throttle
+from .._jobs.wording import type_name
 from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
@@ -101,7 +102,7 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
     if isinstance(found, Key):
         return shared_key(kind, "", found.text, spare=spare)
     if isinstance(found, bool) or not isinstance(found, str | int):
-        raise TypeError(f"the {kind} key function must return a string or an integer, got {type(found).__name__}")
+        raise TypeError(f"the {kind} key function must return a string or an integer, got {type_name(found)}")
     text = str(found).encode("utf-8", "replace").decode()
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
 

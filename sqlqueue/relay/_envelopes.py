@@ -26,7 +26,6 @@ from .._arguments.json_codecs import (
     any_json,
     dict_codec,
     list_codec,
-    type_name,
 )
 from .._arguments.serialization import to_json
 from .._database.schema import in_utc
@@ -34,6 +33,7 @@ from .._jobs.chunked import ITEM
 from .._jobs.delivery import Delivery
 from .._jobs.messages import NO_ID
 from .._jobs.options import SURROGATE
+from .._jobs.wording import type_name
 from ..errors import ArgumentError
 from ._destination import Message
 

@@ -18,6 +18,7 @@ from .._jobs.job import BoundJob, Job, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
 from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
+from .._jobs.wording import type_name
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import OpenTransaction, follow_transaction
 from .._queue import Queue, parts_of
@@ -317,7 +318,7 @@ def _name_of(job: AnyJob) -> str:
     if isinstance(job, Chain | Batch):
         names = ", ".join(dict.fromkeys(member.name for member in jobs_in(job)))
         return f"a {type(job).__name__.lower()} of {names or 'nothing'}"
-    raise TypeError(f"expected a job or its name, got {type(job).__name__}")
+    raise TypeError(f"expected a job or its name, got {type_name(job)}")
 
 
 def _without_options(workflow: Workflow) -> Workflow:

@@ -124,12 +124,12 @@ def test_the_app_comes_from_the_environment_or_from_pyproject(shop: Path) -> Non
         ("nowhere.jobs:queue", "there is no module nowhere"),
         ("shop.jobs:queue", "there is no module shop.jobs"),
         ("shop:nothing", "the module shop has no attribute nothing; its queues are: queue, prefixed, homeless"),
-        ("shop:app.nothing", "--app shop:app.nothing: an object of the class App has no attribute nothing"),
+        ("shop:app.nothing", "--app shop:app.nothing: an object of the class shop.App has no attribute nothing"),
         (
             "shop:create",
             "neither a Queue nor an object with a .queue; if it is a function that returns one, write it with ()",
         ),
-        ("shop:wrong", "this is a App, neither a Queue nor an object with a .queue"),
+        ("shop:wrong", "this is a shop.App, neither a Queue nor an object with a .queue"),
     ],
 )
 def test_a_wrong_app_is_told_in_one_line(shop: Path, spec: str, message: str) -> None:

@@ -917,10 +917,10 @@ def test_an_alias_of_another_program_is_understood() -> None:
         (uuid.UUID, None, "x is of type NoneType, not UUID"),
         (uuid.UUID | None, 5, "x is of type int, not UUID | None"),
         (Color, "red", "x is of type str, not Color"),
-        (Color, Level.LOW, "x is of type Level, not Color"),
-        (datetime, date(2024, 1, 1), "x is of type date, not datetime"),
+        (Color, Level.LOW, f"x is of type {__name__}.Level, not Color"),
+        (datetime, date(2024, 1, 1), "x is of type datetime.date, not datetime"),
         (datetime, datetime(2024, 1, 1, tzinfo=BrokenZone()), "x cannot be written as datetime (RuntimeError)"),
-        (date, datetime(2024, 1, 1, tzinfo=UTC), "x is of type datetime, not date"),
+        (date, datetime(2024, 1, 1, tzinfo=UTC), "x is of type datetime.datetime, not date"),
         (time, time(12, tzinfo=ZoneInfo("Europe/Berlin")), "x is a time in a zone whose offset depends on the date"),
         (timedelta, 90, "x is of type int, not timedelta"),
         (Decimal, 1.5, "x is of type float, not Decimal"),
@@ -1040,7 +1040,7 @@ def test_a_type_that_hides_its_name_is_named_all_the_same() -> None:
         def __name__(cls) -> str:  # type: ignore[override]
             raise RuntimeError
 
-    assert "is of type Odd" in refusal(lambda: encode_untyped({"x": Meta("Odd", (), {})()}))
+    assert f"is of type {__name__}.Odd" in refusal(lambda: encode_untyped({"x": Meta("Odd", (), {})()}))
 
 
 def test_neither_pydantic_nor_sqlalchemy_is_imported() -> None:

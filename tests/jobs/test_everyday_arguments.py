@@ -157,12 +157,12 @@ FORMS = [ImmutableMultiDict(TWO), CombinedMultiDict([ImmutableMultiDict([pair]) 
 @pytest.mark.parametrize(
     ("annotation", "value", "cause"),
     [
-        (datetime, NaTType(1, 1, 1), "x is a NaTType that has no date between the years 1 and 9999"),
+        (datetime, NaTType(1, 1, 1), f"x is a {__name__}.NaTType that has no date between the years 1 and 9999"),
         (datetime | None, NaTType(1, 1, 1), "pass None for a missing value"),
-        (Any, {"at": [NaTType(1, 1, 1)]}, "is a NaTType"),
-        (datetime, Timestamp(1972, 1, 1), "x is a Timestamp that has no date"),
+        (Any, {"at": [NaTType(1, 1, 1)]}, f"is a {__name__}.NaTType"),
+        (datetime, Timestamp(1972, 1, 1), f"x is a {__name__}.Timestamp that has no date"),
         *((annotation, form, "has several values for one key") for form in FORMS for annotation in (Any, dict[str, str] | None)),
-        (Any, SimpleCookie(f"session={SECRET}"), "is a Morsel, whose value would be lost"),
+        (Any, SimpleCookie(f"session={SECRET}"), "is a http.cookies.Morsel, whose value would be lost"),
     ],
     ids=lambda value: type(value).__name__,
 )
@@ -203,7 +203,7 @@ def test_times_travel_while_a_test_holds_the_clock() -> None:
 
 
 def test_a_datetime_is_no_date_as_its_time_would_be_lost() -> None:
-    with pytest.raises(ArgumentError, match="x is of type datetime, not date"):
+    with pytest.raises(ArgumentError, match=r"x is of type datetime\.datetime, not date"):
         received(date, NOON)
 
 
@@ -252,6 +252,6 @@ def test_a_job_cannot_take_a_row(annotation: Any) -> None:
 @pytest.mark.parametrize("row", [Order(id=1), User(name="Ann", hashed_password=SECRET), Parcel(id=1)], ids=lambda row: type(row).__name__)
 def test_a_row_is_not_pushed_whatever_it_is_in(row: Any) -> None:
     for annotation, value in ((Any, row), (int, row), (UserBase, row), (list, [row]), (dict[str, Any], {"a": [row]})):
-        with pytest.raises(ArgumentError, match=f"x.* is of type {type(row).__name__}, an ORM model: pass its id") as caught:
+        with pytest.raises(ArgumentError, match=f"x.* is of type {__name__}.{type(row).__name__}, an ORM model: pass its id") as caught:
             received(annotation, value)
         assert SECRET not in str(caught.value)

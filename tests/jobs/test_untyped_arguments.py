@@ -93,7 +93,7 @@ def test_plain_json_has_no_type_table_and_many_equal_types_share_one() -> None:
 def test_a_parameter_can_gain_its_annotation_while_jobs_wait() -> None:
     payload = json.loads(job_of(lambda value: None).bind([ID]).payload)
     assert job_of(lambda value: None, list[UUID]).signature.decode(payload) == {"value": [ID]}
-    with pytest.raises(ArgumentError, match="is of type UUID, not str"):
+    with pytest.raises(ArgumentError, match=r"is of type uuid\.UUID, not str"):
         job_of(lambda value: None, list[str]).signature.decode(payload)
 
 

@@ -511,7 +511,10 @@ def test_a_forgotten_session_is_what_the_error_is_about(queue: Queue, send_invoi
         (lambda: anything.push_many([send_invoice.bind(42)]), "push_many takes a Session, scoped_session or Connection first, got list"),
         (lambda: anything.push_named("a", {"b": 1}), "push_named takes a Session, scoped_session or Connection first, got str"),
         (lambda: anything.once("a"), "once takes a Session, scoped_session or Connection first, got str"),
-        (lambda: anything.publish(Order(id=1)), "publish takes a Session, scoped_session or Connection first, got Order"),
+        (
+            lambda: anything.publish(Order(id=1)),
+            "publish takes a Session, scoped_session or Connection first, got tests.support.producers.Order",
+        ),
     ]
     for push, message in forgetful:
         with pytest.raises(TypeError) as caught:

@@ -21,7 +21,7 @@ DAY = timedelta(days=1)
 PAST = [-1, -math.inf, -DAY, datetime(2001, 1, 1, tzinfo=UTC), datetime.min.replace(tzinfo=timezone(timedelta(hours=5)))]
 INVALID = [
     (datetime(2100, 1, 1), r"must have a time zone.*datetime\.now\(UTC\)"),
-    (datetime(2100, 1, 1).date(), "a timedelta or a datetime, got date"),
+    (datetime(2100, 1, 1).date(), "a timedelta or a datetime, got datetime.date"),
     (True, "got bool"),
     (time.time() + 5, "looks like a Unix timestamp"),
     (math.nan, "must not be NaN"),

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
+from ..._jobs.wording import type_name
 from ..._patches.sessions import choosing_shard, simulating_flush
 from ...errors import NotTransactional
 from .. import database_of
@@ -189,7 +190,7 @@ def check_session(session: object, method: str) -> None:
             raise TypeError(
                 f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async"
             )
-        raise TypeError(f"{method} takes a Session, scoped_session or Connection first, got {type(session).__name__}")
+        raise TypeError(f"{method} takes a Session, scoped_session or Connection first, got {type_name(session)}")
 
 
 def check_async(session: object, method: str) -> Any:
@@ -205,7 +206,7 @@ def check_async(session: object, method: str) -> Any:
         raise TypeError(
             f"{method}_async takes an AsyncSession or AsyncConnection; for a {type(session).__name__} call {method}"
         )
-    raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection first, got {type(session).__name__}")
+    raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection first, got {type_name(session)}")
 
 
 def session_first(method: F) -> F:

@@ -19,6 +19,7 @@ from typing import ClassVar
 from sqlalchemy.engine import URL
 
 from ..._arguments.encryption import Keyring
+from ..._jobs.wording import type_name
 from ..._queue import Queue, parts_of
 from ...errors import OptionError, RegistrationError
 
@@ -84,7 +85,7 @@ class QueueLoader:
         factory = pickle.loads(self.factory) if isinstance(self.factory, bytes) else self.factory
         queue = factory()
         if not isinstance(queue, Queue):
-            raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
+            raise RegistrationError(f"queue_factory must return a Queue, got {type_name(queue)}")
         parts_of(queue).registry.load()
         QueueLoader.is_loading = False
         if self.shard not in (parts_of(queue).database.shards or [None]):
