@@ -32,6 +32,7 @@ from .._jobs.outcomes import (
     fail_if_too_late,
 )
 from .._jobs.registry import Registry
+from .._jobs.wording import duration_text
 from .._runs.halting import Halted
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
@@ -244,7 +245,7 @@ def _released(delivery: Delivery, error: BaseException, delay: float) -> Outcome
         return Outcome(Status.RELEASED, delay, note=str(error), wait=error.wait)
     if type(error) is Throttled:
         return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=str(error), throttle=error.throttle))
-    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
+    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))
 
 
 def _asked_delay(error: BaseException) -> float | None:

@@ -19,6 +19,7 @@ from itertools import islice
 from types import FrameType
 from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 
+from .._jobs.wording import duration_text
 from .._telemetry.logs import log
 from .._telemetry.tracing import untraced
 from ..errors import JobTimeout
@@ -63,7 +64,6 @@ class Watch:
         self.error = error
         self.seconds = seconds
         self.delivery = delivery
-        self.text = f"the handler ran longer than its timeout of {seconds:g} s"
         self.due = math.inf
         """When to check the handler next."""
         self.stuck_at: float | None = None
@@ -74,6 +74,10 @@ class Watch:
         """The interruption was held back or dropped, and has to be tried again."""
         self.held_until = 0.0
         """A plain handler is not interrupted before this time."""
+
+    @property
+    def text(self) -> str:
+        return f"the handler ran longer than its timeout of {duration_text(self.seconds)}"
 
     @property
     def is_held(self) -> bool:
@@ -368,8 +372,8 @@ class Timeouts:
         delivery = watch.delivery
         if watch not in self._running:  # it has ended meanwhile, and this is the stack of another job
             return
-        text = "job %d (%s) is stuck: its timeout of %g s ended %g s ago, and it has not reacted; it is at %s"
-        log.error(text, delivery.id, delivery.name, watch.seconds, STUCK_AFTER, stack, job=delivery)
+        text = "job %d (%s) is stuck: its timeout of %s ended %g s ago, and it has not reacted; it is at %s"
+        log.error(text, delivery.id, delivery.name, duration_text(watch.seconds), STUCK_AFTER, stack, job=delivery)
         if self._on_stuck is not None:
             self._on_stuck(delivery)
 

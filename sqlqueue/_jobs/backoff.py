@@ -17,7 +17,7 @@ from typing import TypeAlias
 from .._telemetry.logs import log
 from ..errors import OptionError
 from .parsing import parse_duration
-from .wording import type_name
+from .wording import range_text, type_name
 
 __all__ = [
     "MAX_DELAY",
@@ -54,7 +54,7 @@ def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = MA
         raise OptionError(f"{name} must be a number of seconds or a timedelta, got {type_name(value)}")
     # Compared before it is converted: an int may be larger than any float. NaN fails here too.
     if not minimum <= value <= maximum:
-        raise OptionError(f"{name} must be between {minimum:g} and {maximum:g} seconds")
+        raise OptionError(f"{name} must be {range_text(minimum, maximum)}")
     return float(value)
 
 

@@ -17,6 +17,7 @@ from .failure import Failure, Reason, one_line
 from .findings import Fault
 from .outcomes import Fail, Outcome, Status, fail_if_too_late
 from .registry import Registry
+from .wording import duration_text
 
 __all__ = [
     "MISSING_KEY",
@@ -161,7 +162,7 @@ def wait_for_broker(delivery: Delivery, delay: float) -> Outcome:
     """
     The outcome of a message that its broker cannot take now. No handler can cause that, so it may wait without limit.
     """
-    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
+    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))
 
 
 def wait_or_fail(job: HeldJob, reason: str, *, waited: float, limit: float) -> Outcome:

@@ -13,6 +13,7 @@ from .backoff import MAX_DURATION, read_delay
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line
 from .throttles import Throttle
+from .wording import duration_text
 
 __all__ = [
     "DONE",
@@ -48,7 +49,7 @@ class Release(Exception):
 
     def __init__(self, delay: float | timedelta | str = 0) -> None:
         self.delay: float = read_delay(delay)
-        super().__init__(f"released by its handler for {self.delay:g} s")
+        super().__init__(f"released by its handler for {duration_text(self.delay)}")
 
 
 class Suspension(NamedTuple):

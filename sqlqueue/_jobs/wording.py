@@ -1,12 +1,15 @@
 """
-How messages name types.
+How messages name types and durations.
 """
 
 from __future__ import annotations
 
 from itertools import takewhile
 
-__all__ = ["class_name", "type_name"]
+__all__ = ["class_name", "duration_text", "plain_number", "range_text", "type_name"]
+
+DAY = 86_400
+YEAR = 365.25 * DAY
 
 
 def type_name(value: object) -> str:
@@ -32,3 +35,33 @@ def class_name(kind: type) -> str:
     package, *submodules = module.split(".")
     public = takewhile(lambda part: not part.startswith("_"), submodules)
     return ".".join((package, *public, name))
+
+
+def plain_number(number: float) -> str:
+    """
+    A number with at most six decimals, and never with an exponent.
+    """
+    return f"{number:.6f}".rstrip("0").removesuffix(".")
+
+
+def duration_text(seconds: float) -> str:
+    """
+    A duration in seconds, or if it is longer than a day, rounded to days or years: 0.5 s, 11.6 days, 100 years.
+    """
+    if seconds <= DAY:
+        return f"{plain_number(seconds)} s"
+    unit, size = ("day", DAY) if seconds < 2 * YEAR else ("year", YEAR)
+    count = seconds / size
+    number = plain_number(round(count, 1 if count < 100 else 0))
+    return f"{number} {unit}" if number == "1" else f"{number} {unit}s"
+
+
+def range_text(minimum: float, maximum: float) -> str:
+    """
+    The limits of a duration in seconds: between 1 and 60 seconds, between 1 second and 100 years.
+    """
+    least = plain_number(minimum)
+    if maximum <= DAY:
+        return f"between {least} and {plain_number(maximum)} seconds"
+    unit = {"0": "", "1": " second"}.get(least, " seconds")
+    return f"between {least}{unit} and {duration_text(maximum)}"

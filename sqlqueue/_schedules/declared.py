@@ -18,6 +18,7 @@ from .._jobs.workflows import jobs_in
 from .._producer.pusher import Pusher
 from .._telemetry.logs import warn
 from ..errors import RegistrationError
+from .rules import shown_rule
 from .values import Schedule, describe_work
 
 __all__ = ["DeclaredSchedules"]
@@ -83,7 +84,8 @@ class DeclaredSchedules:
             known = self._all.get(schedule.name)
             if known is not None and (known.rule, known.shard) != (schedule.rule, schedule.shard):
                 raise RegistrationError(
-                    f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}"
+                    f"two schedules are named {schedule.name}: "
+                    f"{shown_rule(known.rule.text)}, and {shown_rule(schedule.rule.text)}"
                 )
             self._all[schedule.name] = schedule
         if known is None and may_be_late and self._is_late():

@@ -12,6 +12,7 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -23,7 +24,7 @@ from .._database.schema import Tables, in_utc
 from .._producer.pusher import Pusher
 from .firing import Firing, LastRun, fire
 from .planning import Plan, Skip, hand_over
-from .rules import Rule, in_words
+from .rules import Rule, in_words, shown_rule
 from .values import Schedule, ScheduleInfo, describe_work
 
 __all__ = [
@@ -81,7 +82,8 @@ def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInf
         shown: dict[str, Any] = {name: notes.get(name) for name in ("job", "skip_reason", "error")}
         shown["skipped_at"] = in_utc(notes["skipped_at"]) if "skipped_at" in notes else None
         is_active = moment - row["seen_at"] < LIVE
-        found.append(ScheduleInfo(**row, active=is_active, description=in_words(row["rule"]), **shown))
+        info = ScheduleInfo(**row, active=is_active, description=in_words(row["rule"]), **shown)
+        found.append(replace(info, rule=shown_rule(info.rule)))
     return found
 
 

@@ -19,7 +19,7 @@ from .._telemetry.logs import warn
 from ..errors import OptionError
 from .cron import DAYS, normalize, split_timezone, surprises
 
-__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule"]
+__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "shown_rule"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 MAX_INTERVAL = 366 * 86_400
@@ -198,3 +198,11 @@ def _interval(every: object) -> Rule:
     # Keep the format of release 0.2, unless it would round the number.
     number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"
     return Rule(f"every {number} s", words, next_after)
+
+
+def shown_rule(text: str) -> str:
+    """
+    A stored rule for display. A long interval is stored with an exponent, and workers compare that text.
+    """
+    found = re.fullmatch(r"every (\d(?:\.\d+)?e\+\d+) s", str(text))  # a damaged row can hold anything
+    return text if found is None else f"every {float(found[1]):.0f} s"

@@ -33,6 +33,7 @@ from .declared_rows import (
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
 from .outlook import Outlook
 from .planning import Skip, is_waiting, plan
+from .rules import shown_rule
 from .stored_rows import clock_and_first_due, due_names, fire_due, late_names, record_error, record_wait
 from .values import Schedule
 
@@ -197,7 +198,8 @@ class Scheduler:
                 log_skips(name, self._database.write(change))
                 self._in_force_since[name] = present
                 if row is not None:
-                    log.info("schedule %s changes from %s to %s", name, row.rule, schedule.rule.text)
+                    rules = map(shown_rule, (row.rule, schedule.rule.text))
+                    log.info("schedule %s changes from %s to %s", name, *rules)
                     self._fire_declared(schedule, present)
         if self._announced is None or present - self._announced > CONFIRM_EVERY:
             self._announce(jobs(), present)

@@ -30,7 +30,7 @@ from ..errors import ArgumentError, OptionError
 from .declared_rows import lock_row, read_clock
 from .firing import RETRY_AFTER, Firing, LastRun, fire
 from .planning import Plan, hand_over, is_waiting, plan
-from .rules import in_words, read_rule
+from .rules import in_words, read_rule, shown_rule
 from .values import Schedule, ScheduleInfo, describe_work
 
 __all__ = [
@@ -213,7 +213,8 @@ def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Que
         "name", "rule", "job", "paused", "next_at", "last_at", "last_job_id", "skipped_at", "skip_reason", "error"
     ]
     rows = connection.execute(narrow(sa.select(*shown, columns.set_at.label("seen_at")))).mappings()
-    return [ScheduleInfo(**row, active=True, stored=True, description=in_words(row["rule"])) for row in rows]
+    found = [ScheduleInfo(**row, active=True, stored=True, description=in_words(row["rule"])) for row in rows]
+    return [replace(info, rule=shown_rule(info.rule)) for info in found]
 
 
 def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:

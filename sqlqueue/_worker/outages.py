@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple, TypeAlias
 from .._database import ErrorKind, first_line, kind_of
 from .._database.advice import unusable
 from .._database.errors import is_lack_of_connection
+from .._jobs.wording import duration_text
 from .._telemetry.logs import LOG_AGAIN_AFTER, log
 from ..errors import UnusableDatabase
 
@@ -137,7 +138,8 @@ class OutageMonitor:
             if not kind.is_transient:
                 raise verdict from error
             if now - since >= self.patience:
-                raise UnusableDatabase(f"no statement has succeeded for {self.patience:g} s: {verdict}") from error
+                waited = duration_text(self.patience)
+                raise UnusableDatabase(f"no statement has succeeded for {waited}: {verdict}") from error
         if now - self._logged.get(kind, -math.inf) >= LOG_AGAIN_AFTER:  # the same error comes with every poll
             self._logged[kind] = now
             reason = first_line(error) if kind.is_transient else verdict

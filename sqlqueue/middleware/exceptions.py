@@ -19,6 +19,7 @@ from .._jobs.middleware import Around
 from .._jobs.options import MIN_DURATION, Key, check_integer
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
 from .._jobs.throttles import BREAKER, Throttle
+from .._jobs.wording import duration_text
 from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
@@ -94,9 +95,8 @@ class ThrottlesExceptions(Throttling):
         """
         try:
             if store.write(operation):
-                log.warning(
-                    "%s: %d exceptions; no job of this key runs for %g s", context.name, self._limit, self._pause
-                )
+                pause = duration_text(self._pause)
+                log.warning("%s: %d exceptions; no job of this key runs for %s", context.name, self._limit, pause)
         except Exception as error:
             log.warning(
                 "job %d (%s): its circuit breaker could not be updated: %s",

@@ -14,6 +14,7 @@ from typing import Any
 
 from .._jobs.options import check_text
 from .._jobs.url_objects import URLText, unwrap_url
+from .._jobs.wording import duration_text
 from ..errors import OptionError
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
@@ -244,7 +245,7 @@ class _Publisher:
                 fewest = left
                 heard_at = time.monotonic()
             elif time.monotonic() - heard_at > self._timeout:
-                raise TimeoutError(f"Kafka confirmed nothing for {self._timeout:g} s{self._last_error}")
+                raise TimeoutError(f"Kafka confirmed nothing for {duration_text(self._timeout)}{self._last_error}")
 
 
 def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: set[str]) -> list[Message]:

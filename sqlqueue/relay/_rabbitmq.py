@@ -18,6 +18,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from .._jobs.url_objects import URLText, unwrap_url
+from .._jobs.wording import duration_text
 from ..errors import OptionError
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
@@ -189,7 +190,7 @@ class _Publisher:
         except TimeoutError:
             if self._is_blocked and self._connection.connected:
                 raise Blocked("RabbitMQ blocks publishers because of a memory or disk alarm") from None
-            raise TimeoutError(f"RabbitMQ was silent for {self._timeout:g} s") from None
+            raise TimeoutError(f"RabbitMQ was silent for {duration_text(self._timeout)}") from None
         for message, reason in crashes.items():
             following = messages[messages.index(message) :]
             if any(later.topic == message.topic and later in receipts.confirmed for later in following):

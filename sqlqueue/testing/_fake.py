@@ -22,6 +22,7 @@ from .._jobs.wording import type_name
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import OpenTransaction, follow_transaction
 from .._queue import Queue, parts_of
+from .._schedules.rules import shown_rule
 from .._schedules.values import Schedule
 from ._records import PushedJob, Recorded, arguments_of
 
@@ -166,7 +167,8 @@ class Pushes(Recorded[PushedJob]):
         Record `queue.schedules.set`. The queue calls this.
         """
         jobs = tuple(self._record(0, job) for job in jobs_in(schedule.work()))
-        self.schedules[schedule.name] = RecordedSchedule(schedule.rule.text, jobs, schedule.catch_up, schedule.overlap)
+        rule = shown_rule(schedule.rule.text)
+        self.schedules[schedule.name] = RecordedSchedule(rule, jobs, schedule.catch_up, schedule.overlap)
 
     def delete_schedule(self, name: str, /) -> bool:
         """

@@ -15,6 +15,7 @@ from .._jobs.failure import Reason
 from .._jobs.options import Key
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
+from .._jobs.wording import plain_number
 from .._runs.held_job import HeldJob
 from ..errors import SqlQueueError
 
@@ -125,7 +126,7 @@ class PushedJob:
         if self.available_at:
             due = f", available_at={self.available_at.isoformat()}"
         elif self.delay:
-            due = f", delay={self.delay:g}"
+            due = f", delay={plain_number(self.delay)}"
         priority = f", priority={self.priority}" if self.priority else ""
         return f"{self.name}({self.arguments!r}) on queue {self.queue}{priority}{due}"
 

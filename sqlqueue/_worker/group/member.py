@@ -8,6 +8,7 @@ import math
 import time
 from collections.abc import Callable
 
+from ..._jobs.wording import duration_text
 from ..._telemetry.logs import log
 from ...events import Event
 from ..child_process import ChildProcess
@@ -82,7 +83,7 @@ class Member:
             if stacks := self.process.stacks():
                 log.error("worker process %d has crashed at %s", self.process.pid, summarize(stacks))
         elif self._silence is not None and self._silence > self._lease:
-            self._log_kill(f"has been frozen for longer than its lease of {self._lease:g} s")
+            self._log_kill(f"has been frozen for longer than its lease of {duration_text(self._lease)}")
         elif time.monotonic() > self._kill_at:
             self._log_kill("has not exited in time")
         else:

@@ -11,6 +11,8 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from ..._jobs.wording import duration_text
+
 __all__ = ["GRACE", "Close", "HandBack", "KeepRunning", "Situation", "check_interval", "decide"]
 
 GRACE = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
@@ -56,7 +58,7 @@ def decide(now: float, worker: Situation, *, lease: float, timeout: float | None
     if worker.aborted_because is not None:
         return HandBack(worker.aborted_because)
     if timeout is not None and now >= worker.asked_at + timeout:
-        return HandBack(f"{timeout:g} s to shut down are over")
+        return HandBack(f"{duration_text(timeout)} to shut down are over")
     return KeepRunning(
         check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS
     )
