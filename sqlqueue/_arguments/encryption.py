@@ -3,6 +3,9 @@ Encrypts arguments in a payload, with Fernet. The format is stored, so it must n
 
 The secret arguments and their type tables form an inner payload. It is stored as `<key id>:<token>` in the "encrypted"
 entry of the reserved key. Each secret argument leaves a placeholder, so that its name is visible without the key.
+
+The placeholder is `HIDDEN`, or `PRECAUTION` if the producer could not tell whether the argument is sensitive. Readers
+replace it whatever it is, so releases that know only the first can read both.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import base64
 import hmac
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -22,6 +25,7 @@ from .serialization import HIDDEN, RESERVED, from_json, to_json
 __all__ = ["KEYED_PREFIX", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
 
 ENTRY = "encrypted"
+PRECAUTION = "(encrypted)"
 # Quotes come from .env files and from print(bytes). Splitting a quoted list at its commas leaves unpaired quotes.
 KEY = re.compile(r"""(?:b?["'])?(?P<digits>[A-Za-z0-9_+/-]+)=?["']?""")
 KEY_DIGITS = 43
@@ -65,17 +69,23 @@ class Keyring:
     def __reduce__(self) -> tuple[Any, ...]:
         return Keyring, (self._keys,)  # for a child process
 
-    def encrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
+    def encrypt(
+        self, text: str, may_show: Callable[[str], bool], is_unknown: Callable[[str], bool] | None = None
+    ) -> str:
         """
         Encrypt the arguments that may not be shown.
 
         A partly encrypted payload that these keys cannot open stays as it is.
+
+        Args:
+            is_unknown: whether an argument is encrypted only because this process has no code for it.
         """
         payload = from_json(text)
         secret = [name for name in payload if name != RESERVED and not may_show(name)]
         if not is_encrypted(payload):
-            return self._encrypt(payload, secret) if secret else text
-        if any(payload[name] != HIDDEN for name in secret):
+            unknown = set(filter(is_unknown, secret)) if is_unknown else ()
+            return self._encrypt(payload, secret, unknown) if secret else text
+        if any(payload[name] not in (HIDDEN, PRECAUTION) for name in secret):
             with suppress(MissingKey, TamperedValue):  # the caller may be the transaction that fails a job
                 return self.reencrypt(text, may_show)
         return text
@@ -91,7 +101,9 @@ class Keyring:
         added = [name for name in payload if name != RESERVED and name not in inner and not may_show(name)]
         if not added and payload[RESERVED][ENTRY].startswith(self.ids[0]):
             return text
-        return self._encrypt(_merged(payload, inner), [name for name in inner if name != RESERVED] + added)
+        secret = [name for name in inner if name != RESERVED]
+        unknown = {name for name in secret if payload.get(name) == PRECAUTION}
+        return self._encrypt(_merged(payload, inner), secret + added, unknown)
 
     def decrypt(self, payload: Mapping[str, Any]) -> Mapping[str, Any]:
         """
@@ -102,6 +114,21 @@ class Keyring:
             TamperedValue: it is damaged.
         """
         return _merged(payload, self._open(payload)) if RESERVED in payload and is_encrypted(payload) else payload
+
+    def without_precautions(self, payload: Mapping[str, Any]) -> Mapping[str, Any]:
+        """
+        For display: the payload with those arguments decrypted that its producer did not know.
+
+        What the producer knew to be sensitive stays hidden, as the job's code here may lack that mark.
+        """
+        unknown = [name for name, value in payload.items() if value == PRECAUTION]
+        if not unknown or not is_encrypted(payload):
+            return payload
+        try:
+            plain = self.decrypt(payload)
+        except (MissingKey, TamperedValue):
+            plain = dict.fromkeys(unknown, HIDDEN)
+        return {**payload, **{name: plain[name] for name in unknown}}
 
     def can_decrypt(self, payload: Mapping[str, Any]) -> bool:
         try:
@@ -121,7 +148,7 @@ class Keyring:
             spellings.append(f"{KEYED_PREFIX}{id}:{digest.hexdigest()}")
         return spellings
 
-    def _encrypt(self, payload: Mapping[str, Any], secret: Sequence[str]) -> str:
+    def _encrypt(self, payload: Mapping[str, Any], secret: Sequence[str], unknown: Collection[str]) -> str:
         entries = dict(payload.get(RESERVED, {}))
         types = dict(entries.pop("types", {}))
         inner = {name: payload[name] for name in secret}
@@ -131,7 +158,8 @@ class Keyring:
             entries["types"] = types
         token = self._ciphers[0].encrypt(to_json(inner).encode()).decode()
         entries[ENTRY] = f"{self.ids[0]}:{token}"
-        return to_json({**payload, **dict.fromkeys(secret, HIDDEN), RESERVED: entries})
+        placeholders = {name: PRECAUTION if name in unknown else HIDDEN for name in secret}
+        return to_json({**payload, **placeholders, RESERVED: entries})
 
     def _open(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         stored = STORED.fullmatch(str(payload[RESERVED][ENTRY]))

@@ -119,13 +119,15 @@ class Deliveries:
         Decrypt the payload. If that fails, settle the job as a worker would, and return False.
         """
         try:
-            delivery.payload = self._registry.keyring.decrypt(delivery.payload)
+            plain = self._registry.keyring.decrypt(delivery.payload)
         except (MissingKey, TamperedValue) as error:
             held = HeldJob(delivery, delivery.claimed_at)
             outcome = judge_undecrypted(held, error)
             with suppress(StaleDelivery):
                 self._settle("release", delivery, outcome, held.report)
             return False
+        delivery.was_decrypted = plain is not delivery.payload
+        delivery.payload = plain
         return True
 
     def complete(self, delivery: Delivery) -> None:

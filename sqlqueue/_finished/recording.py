@@ -11,8 +11,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.encryption import is_encrypted
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN, from_json, to_json, without_reserved, write_value
+from .._arguments.serialization import HIDDEN, RESERVED, from_json, to_json, without_reserved, write_value
 from .._arguments.task_payloads import kept_entry, task_entry
 from .._database import Database, after, database_of, microseconds
 from .._database.schema import Tables, built_once
@@ -90,20 +91,28 @@ def _redacted_payloads(
     connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]
 ) -> dict[int, str]:
     """
-    The payloads of jobs of one name, if they may hold sensitive values.
+    The payloads of jobs of one name, if they are encrypted or may hold sensitive values.
 
     Any argument that this code does not know may be one.
     """
     may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
     is_task = registry.is_task(group[0].name)
-    ids = [job.id for job in group if is_task or job.delivery is None or not all(map(may_show, job.delivery.payload))]
+    ids = [
+        job.id
+        for job in group
+        if is_task
+        or (delivery := job.delivery) is None
+        or delivery.was_decrypted
+        or (RESERVED in delivery.payload and is_encrypted(delivery.payload))
+        or not all(map(may_show, delivery.payload))
+    ]
     if not ids:
         return {}
     jobs = tables.jobs.c
     payloads = {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))):
         try:
-            payload = from_json(row.payload)
+            payload = registry.keyring.without_precautions(from_json(row.payload))
             entry = kept_entry(payload) if is_task or task_entry(payload) else {}
             payloads[row.id] = to_json(entry | redacted(payload, may_show))
         except (ArgumentError, ValueError):

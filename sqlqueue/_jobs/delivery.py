@@ -132,6 +132,8 @@ class Delivery:
     """The ids of the jobs that had started when its push took their unique key."""
     is_replaced: bool = field(default=False, repr=False, compare=False)
     """Its handler's transaction has found that its unique key has gone to another job."""
+    was_decrypted: bool = field(default=False, repr=False, compare=False)
+    """`queue.claim` has replaced its encrypted payload with the plain one."""
 
     @property
     def ctid(self) -> str | None:

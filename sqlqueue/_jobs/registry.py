@@ -314,6 +314,17 @@ class Registry:
             return lambda argument: False
         return signature.may_show
 
+    def is_unknown(self, name: str, argument: str) -> bool:
+        """
+        Whether this process has no code that could say if an argument of a job is sensitive.
+        """
+        try:
+            return self.find(name).signature.is_unknown(argument)
+        except UnknownJob:
+            return True
+        except RegistrationError:  # the annotation that cannot be resolved may be the mark
+            return False
+
     def encrypted(self, name: str, payload: str) -> str:
         """
         The payload to store, with its sensitive arguments encrypted if the queue has keys.

@@ -142,6 +142,13 @@ class Signature:
         serializer = self._serializer_of(name)
         return serializer is not None and not serializer.is_sensitive and name not in self._marked and name != MESSAGE
 
+    def is_unknown(self, name: str) -> bool:
+        """
+        Whether this entry of a payload is an argument that the function neither takes nor marks as sensitive.
+        """
+        self.resolve()
+        return self._serializer_of(name) is None and name not in self._marked and name not in (MESSAGE, REST)
+
     def mark_sensitive(self, names: Set[str]) -> None:
         """
         Treat these parameters, or these entries of `**kwargs`, as if they were annotated with ``Sensitive``.

@@ -216,7 +216,7 @@ class Pusher:
         job = BoundJob(name, text, self.registry.push_options(name, PushOptions.of(options)), self)
         if self.registry.knows(name):
             self._warn_if_unfit(job)
-        return self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
+        return self._encrypted_by_name(job) if self.registry.keyring else job
 
     def _warn_if_unfit(self, job: BoundJob) -> None:
         """
@@ -495,7 +495,7 @@ class Pusher:
         """
         kind = SizedJob if is_sized else BoundJob
         job = kind(name, payload, self.registry.push_options(name, given), self)
-        job = self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
+        job = self._encrypted_by_name(job) if self.registry.keyring else job
         pusher = self._shards.get(str(job.options.shard), self)
         return replace(pusher._prepare(job, {}), pusher=self)  # noqa: SLF001  # a Pusher
 
@@ -532,9 +532,17 @@ class Pusher:
             job = replace(job, options=filled[key])
         return _with_clock_offset(job) if self.registry.has_clock_offsets else job
 
-    def _encrypted(self, job: BoundJob, may_show: Callable[[str], bool]) -> BoundJob:
+    def _encrypted_by_name(self, job: BoundJob) -> BoundJob:
+        """
+        Encrypt a job whose code may be in another program.
+        """
+        return self._encrypted(job, self.registry.may_show(job.name), partial(self.registry.is_unknown, job.name))
+
+    def _encrypted(
+        self, job: BoundJob, may_show: Callable[[str], bool], is_unknown: Callable[[str], bool] | None = None
+    ) -> BoundJob:
         self._check_size(job)
-        return replace(job, payload=self.registry.keyring.encrypt(job.payload, may_show), pusher=self)
+        return replace(job, payload=self.registry.keyring.encrypt(job.payload, may_show, is_unknown), pusher=self)
 
     def _check_size(self, job: BoundJob) -> None:
         """
