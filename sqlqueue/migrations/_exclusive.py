@@ -15,7 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from ._locking import LOCK_RETRY_PAUSE, PATIENCE
-from ._transaction import HAS_OWN_LOCK
+from ._transaction import LOCK_HOLDER
 
 NOT_SUPPORTED = 1235  # GET_LOCK, by some versions of Galera
 
@@ -62,7 +62,7 @@ def _second_connection(holder: sa.Connection) -> sa.Connection:
     # This statement also ends the snapshot of the last one, which the build would wait for.
     holder.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = 0")
     holder.detach()  # the pool may allow only one connection
-    return holder.engine.connect().execution_options(isolation_level="READ COMMITTED", **{HAS_OWN_LOCK: True})
+    return holder.engine.connect().execution_options(isolation_level="READ COMMITTED", **{LOCK_HOLDER: holder})
 
 
 def _lock_file(connection: sa.Connection, *, may_wait: bool) -> bool:

@@ -5,14 +5,17 @@ Changes PostgreSQL's indexes without blocking reads or writes. Each change can b
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
 
 from ..errors import UnusableDatabase
 from . import _locking, _transaction
+from ._lock_watch import LockWatch
 from ._script import ScriptedIndexes
 
 IS_NEW = """
@@ -49,8 +52,8 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
             _transaction.set_locally(connection, settings)
             yield _in_transaction(op, table, schema, "the role is set only for the transaction")
         else:
-            with _autocommit(connection), _waiting_for_transactions(connection):
-                yield Indexes(op, table, schema, " CONCURRENTLY")
+            with _autocommit(connection), _concurrently(op, table, schema, settings) as indexes:
+                yield indexes
             _transaction.set_locally(connection, settings)
 
 
@@ -80,26 +83,43 @@ def _autocommit(connection: sa.Connection) -> Iterator[None]:
 
 
 @contextmanager
-def _waiting_for_transactions(connection: sa.Connection) -> Iterator[None]:
+def _concurrently(op: Any, table: str, schema: str, local_settings: Mapping[str, str]) -> Iterator[Indexes]:
     """
-    Extend the session's `lock_timeout`, if it has one.
+    Yield an object that waits `PATIENCE` for older transactions if the connection has a `lock_timeout`.
 
-    A concurrent build waits for all older transactions without blocking anybody, so a short timeout only makes it fail.
+    A concurrent build waits for them without blocking anybody, so a short timeout only makes it fail.
     """
-    before = connection.exec_driver_sql("SHOW lock_timeout").scalar_one()
-    has_timeout = before != "0"
-    if has_timeout:
-        connection.exec_driver_sql(f"SET lock_timeout = '{_locking.PATIENCE}s'")
+    connection = op.get_bind()
+    timeout = connection.exec_driver_sql("SHOW lock_timeout").scalar_one()
+    holder = connection.get_execution_options().get(_transaction.LOCK_HOLDER)
+    # Behind a pooler, the queue's own connections have their timeout only in transactions.
+    has_local_timeout = local_settings.get("lock_timeout", "0") != "0"
+    watch = LockWatch(holder) if holder is not None and has_local_timeout else None
+    indexes = Indexes(op, table, schema, " CONCURRENTLY")
+    with ExitStack() as stack:
+        if watch is not None:
+            stack.enter_context(watch)
+        if watch is not None or (timeout != "0" and _transaction.shares_session(connection)):
+            indexes = _RetryingIndexes(op, table, schema, watch)
+        elif timeout != "0":
+            stack.enter_context(_extended_timeout(connection, timeout))
+        try:
+            yield indexes
+        except sa.exc.DBAPIError as error:
+            if not (_locking.is_lock_error(error.orig) or (watch is not None and watch.has_cancelled)):
+                raise
+            raise UnusableDatabase(
+                "an index cannot be built while an older transaction is open: let it end, and migrate again"
+            ) from None
+
+
+@contextmanager
+def _extended_timeout(connection: sa.Connection, before: str) -> Iterator[None]:
+    connection.exec_driver_sql(f"SET lock_timeout = '{_locking.PATIENCE}s'")
     try:
         yield
-    except sa.exc.DBAPIError as error:
-        if not _locking.is_lock_error(error.orig):
-            raise
-        raise UnusableDatabase(
-            "an index cannot be built while an older transaction is open: let it end, and migrate again"
-        ) from None
     finally:
-        if has_timeout and not connection.invalidated:
+        if not connection.invalidated:
             connection.exec_driver_sql(f"SET lock_timeout = '{before}'")
 
 
@@ -119,7 +139,7 @@ class Indexes:
         if not self._exists(name, "indisvalid"):
             if self._concurrently or self._exists(name, "true"):  # an interrupted build leaves an invalid index
                 self.drop(name)
-            self._op.execute(f"CREATE INDEX{self._concurrently} {self._quote(name)} ON {self.table} {definition}")
+            self._run_ddl(f"CREATE INDEX{self._concurrently} {self._quote(name)} ON {self.table} {definition}")
 
     def replace(self, name: str, columns: str, where: str | None = None) -> None:
         """
@@ -129,12 +149,15 @@ class Indexes:
         if not self._exists(name, f"indisvalid AND indpred IS {'NOT ' if where else ''}NULL"):
             self.create(new, f"{columns} WHERE {where}" if where else columns)
             self.drop(name)
-            self._op.execute(f"ALTER INDEX {self._qualified(new)} RENAME TO {self._quote(name)}")
+            self._run_ddl(f"ALTER INDEX {self._qualified(new)} RENAME TO {self._quote(name)}")
         elif self._exists(new, "true"):  # left by an interrupted change in the other direction
             self.drop(new)
 
     def drop(self, name: str) -> None:
-        self._op.execute(f"DROP INDEX{self._concurrently} IF EXISTS {self._qualified(name)}")
+        self._run_ddl(f"DROP INDEX{self._concurrently} IF EXISTS {self._qualified(name)}")
+
+    def _run_ddl(self, statement: str) -> None:
+        self._op.execute(statement)
 
     def _exists(self, name: str, condition: str) -> bool:
         if self._op.get_context().as_sql:
@@ -144,3 +167,33 @@ class Indexes:
 
     def _qualified(self, name: str) -> str:
         return ".".join(self._quote(part) for part in (self._schema, name) if part)
+
+
+class _RetryingIndexes(Indexes):
+    """
+    Changes indexes concurrently without a setting of the session. It outlasts a short `lock_timeout` by trying again.
+    """
+
+    def __init__(self, op: Any, table: str, schema: str, watch: LockWatch | None) -> None:
+        super().__init__(op, table, schema, " CONCURRENTLY")
+        self._watch = watch
+
+    def create(self, name: str, definition: str) -> None:
+        self._repeat(partial(super().create, name, definition))
+
+    def drop(self, name: str) -> None:
+        self._repeat(partial(super().drop, name))
+
+    def _run_ddl(self, statement: str) -> None:
+        super()._run_ddl(statement if self._watch is None else self._watch.tag + statement)
+
+    def _repeat(self, change: Callable[[], None]) -> None:
+        until = time.monotonic() + _locking.PATIENCE
+        while True:
+            try:
+                return change()
+            except sa.exc.DBAPIError as error:
+                may_wait = _locking.is_lock_error(error.orig) and time.monotonic() < until
+                if not (may_wait or (self._watch is not None and self._watch.wants_restart())):
+                    raise
+            time.sleep(_locking.LOCK_RETRY_PAUSE)

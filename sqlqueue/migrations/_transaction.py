@@ -10,8 +10,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-HAS_OWN_LOCK = "sqlqueue_has_own_lock"
-"""An execution option: no env.py is involved, and whoever waits for this migration holds no snapshot."""
+LOCK_HOLDER = "sqlqueue_lock_holder"
+"""
+An execution option: the connection that holds our own lock. With it no env.py is involved, and whoever waits for this
+migration holds no snapshot.
+"""
 ROLES = ("session_authorization", "role")  # in this order, as the first resets the second
 
 # The lock may be on a second connection, and a replica may begin to wait for it at any time. Role and address are all
@@ -34,11 +37,23 @@ def is_under_lock(op: Any) -> bool:
     """
     context = op.get_context()
     connection = op.get_bind()
-    if connection.get_execution_options().get(HAS_OWN_LOCK):
+    if connection.get_execution_options().get(LOCK_HOLDER) is not None:
         return False
     version_table = sa.table(context.version_table, schema=context.version_table_schema)
     versions = context.dialect.identifier_preparer.format_table(version_table)
     return bool(connection.scalar(sa.text(IS_LOCKED), {"versions": versions}))
+
+
+def shares_session(connection: sa.Connection) -> bool:
+    """
+    Whether a pooler may give the session to others. PgBouncer makes up the process id that it tells at login.
+    """
+    driver: Any = connection.connection.driver_connection
+    if hasattr(driver, "get_server_pid"):  # asyncpg
+        login_id = driver.get_server_pid()
+    else:
+        login_id = getattr(getattr(driver, "info", None), "backend_pid", None)
+    return login_id not in (None, connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one())
 
 
 def find_schema(connection: sa.Connection, table: str) -> str:
