@@ -17,7 +17,7 @@ from typing import Any
 from ..logs import JobFilter, JSONFormatter
 from .output import printable
 
-__all__ = ["log_to_stderr", "print_json", "use_json"]
+__all__ = ["has_log_handlers", "log_to_stderr", "print_json", "use_json"]
 
 NEVER_PRINT = (
     logging.NullHandler,
@@ -59,6 +59,13 @@ def _prints(handler: logging.Handler) -> bool:
 
 def _is_console_stream(handler: logging.Handler) -> bool:
     return isinstance(handler, logging.StreamHandler) and _prints(handler)
+
+
+def has_log_handlers() -> bool:
+    """
+    Whether the application has handlers for the library's lines. Call it before `log_to_stderr` adds its own.
+    """
+    return logging.getLogger("sqlqueue").hasHandlers()
 
 
 def print_json(level: int, message: str, error: BaseException | None = None) -> None:

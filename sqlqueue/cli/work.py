@@ -46,7 +46,7 @@ from .app import (
     tell,
 )
 from .forks import forking, preparing_forks
-from .logs import log_to_stderr, use_json
+from .logs import has_log_handlers, log_to_stderr, use_json
 
 __all__ = ["metrics_served", "work"]
 
@@ -218,7 +218,9 @@ def work(
     app = _Application(dict(context.obj), imports, verbose, has_metrics=metrics_port is not None, forks=fork)
     supervises = processes is not None or reload
     # A supervisor needs the application only for metrics.
-    queue = Queue() if supervises and metrics_port is None else app.load()
+    if supervises and metrics_port is None:
+        app = replace(app, common_options=app.common_options | {"relays_log": True})
+    queue = Queue() if app.relays_log else app.load()
     if once and queue.shards:
         raise WrongUsage(f"--once needs one --shard: {', '.join(queue.shards)}")
     if supervises or queue.shards:
@@ -246,6 +248,14 @@ class _Application:
     verbose: bool
     has_metrics: bool
     forks: bool
+
+    @property
+    def relays_log(self) -> bool:
+        """
+        The supervisor does not import the application, so the workers log its lines.
+        """
+        # After an upgrade on disk, a supervisor of an earlier release may start this worker. It sets no such option.
+        return bool(self.common_options.get("relays_log"))
 
     def load(self) -> Queue:
         # Without the variable, do not import the client yet: the application may still choose its mode.
@@ -311,7 +321,7 @@ def _supervise(
 
     with app.logging(), metrics_served(queue, metrics_port, has_children=True, runs_jobs=False):
         work = partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds))
-        group = Group(settings, processes, queue.shards, work, count, reloads=reload)
+        group = Group(settings, processes, queue.shards, work, count, reloads=reload, relays_log=app.relays_log)
         with _watching_files(group.reload) if reload else nullcontext():
             exit_code = group.run()
     if group.error is not None:
@@ -337,7 +347,14 @@ def _work_in_group(
             return
         worker = app.worker(queue, options)
         listeners = parts_of(worker.queue).listeners
-        with app.logging(), app.forking(worker) as run_worker, Reporter(channel, worker, listeners, forwarded):
+        has_handlers = has_log_handlers()
+        with (
+            app.logging(),
+            app.forking(worker) as run_worker,
+            Reporter(channel, worker, listeners, forwarded) as reporter,
+        ):
+            if app.relays_log:
+                reporter.offer_logging(has_handlers=has_handlers)
             exit_code = run_worker()
         _exit_if_cut_short(exit_code)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from functools import partial
 from multiprocessing.connection import wait
 from queue import SimpleQueue
@@ -17,6 +18,7 @@ from ..channel import Channel
 from ..child_process import ChildProcess, describe_exit
 from ..main_thread import MainThread
 from ..settings import Settings
+from .log_relay import LogRelay
 from .member import Member
 
 __all__ = ["Group"]
@@ -39,6 +41,7 @@ class Group:
         shards: empty if there are none, or they are not known yet.
         work: runs a worker with a `Reporter` for a shard or None, in a child process.
         on_event: called with the events that the workers forward.
+        relays_log: the workers log this process's lines, because it has not imported the application.
     """
 
     def __init__(
@@ -50,10 +53,12 @@ class Group:
         on_event: Callable[[Event], object],
         *,
         reloads: bool,
+        relays_log: bool = False,
     ) -> None:
         self._settings = settings
         self._processes = processes
         self._reloads = reloads
+        self._relay = LogRelay() if relays_log else None
         self._work = work
         self._on_event = on_event
         self._members: list[Member] = []
@@ -75,7 +80,7 @@ class Group:
         settings = self._settings
         last = time.monotonic()
         stop_at = math.inf if settings.max_time is None else last + settings.max_time
-        with self._main.owning_process():
+        with self._main.owning_process(), self._relay or nullcontext():
             noun = "process" if len(self._vacancies) == 1 else "processes"
             log.info("supervising %d worker %s", len(self._vacancies), noun)
             try:
@@ -89,6 +94,8 @@ class Group:
                     if now >= stop_at:
                         self._stop("max time")
                     self._poll(min(now - last, SUSPENDED_AFTER))
+                    if self._relay is not None:
+                        self._relay.deliver(self._members, [start for start, _, _ in self._vacancies])
                     last = now
             finally:
                 for member in self._members:

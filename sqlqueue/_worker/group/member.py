@@ -14,7 +14,7 @@ from ...events import Event
 from ..child_process import ChildProcess
 from ..policy.shutdown import GRACE
 from ..stacks import summarize
-from .messages import Ended, Failed, Heartbeat, Shards, Stop
+from .messages import Ended, Failed, Heartbeat, Loaded, Log, Logged, LogLine, Shards, Stop
 
 __all__ = ["Member"]
 
@@ -48,11 +48,24 @@ class Member:
         self.reason: str | None = None
         """Why the worker has stopped, if it could tell."""
         self.error: str | None = None
+        self.has_log_handlers: bool | None = None
+        """None until it has loaded the application."""
+        self.awaits_lines = self.owes_confirmation = False
         self._lease = lease
         self._on_event = on_event
         self._silence: float | None = None
         """Seconds since its last heartbeat. None while it imports the application, and after its worker has ended."""
         self._kill_at = math.inf
+
+    @property
+    def can_log(self) -> bool:
+        has_ended = self.has_hung_up or self.reason is not None
+        return self.has_log_handlers is not None and not (has_ended or self.owes_confirmation)
+
+    def send_lines(self, lines: list[LogLine]) -> None:
+        self.awaits_lines = False
+        self.owes_confirmation = bool(lines)
+        self.process.channel.send(Log(lines))
 
     def stop(self, reason: str, timeout: float | None, *, abort: bool = False) -> None:
         """
@@ -99,6 +112,11 @@ class Member:
                         self._silence = 0.0
                         for event in events:
                             self._on_event(event)
+                    case Loaded(has_log_handlers):
+                        self.has_log_handlers = has_log_handlers
+                        self.awaits_lines = True
+                    case Logged():
+                        self.owes_confirmation = False
                     case Ended(reason):
                         self.reason = reason
                         self._silence = None

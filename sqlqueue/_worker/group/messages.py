@@ -4,11 +4,11 @@ What the supervising process and its workers tell each other.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ...events import Event
 
-__all__ = ["Ended", "Failed", "Heartbeat", "Shards", "Stop"]
+__all__ = ["Ended", "Failed", "Heartbeat", "Loaded", "Log", "LogLine", "Logged", "Shards", "Stop"]
 
 
 class Heartbeat(NamedTuple):
@@ -45,3 +45,34 @@ class Stop(NamedTuple):
     reason: str
     abort: bool = False
     """Return the running jobs instead of waiting for them."""
+
+
+class Loaded(NamedTuple):
+    """
+    The worker has imported the application. It waits for a `Log`, so that earlier lines come before its own.
+    """
+
+    has_log_handlers: bool
+
+
+class LogLine(NamedTuple):
+    level: int
+    place: tuple[str, int]
+    text: str
+    values: tuple[object, ...]
+    origin: dict[str, Any]
+    """The attributes of the record that say when and in which process it was made."""
+
+
+class Log(NamedTuple):
+    """
+    Asks a worker to log these lines of the supervising process.
+    """
+
+    lines: list[LogLine]
+
+
+class Logged(NamedTuple):
+    """
+    Confirms a `Log` that had lines.
+    """

@@ -13,11 +13,13 @@ from ...events import Event, WorkerStarting
 from ..channel import Channel
 from ..child_process import die_with_subprocesses
 from ..worker import Worker, request_stop
-from .messages import Ended, Heartbeat, Stop
+from .log_relay import emit_lines
+from .messages import Ended, Heartbeat, Loaded, Log, Logged, Stop
 
 __all__ = ["Reporter"]
 
 HEARTBEAT_SECONDS = 0.2
+FIRST_LINES_SECONDS = 1.0
 
 
 class Reporter:
@@ -35,13 +37,15 @@ class Reporter:
         self._worker = worker
         self._events: deque[Event] = deque()
         self._sending = threading.Lock()
+        self._has_logged = threading.Event()
         self._has_started = self._has_ended = False
         self._thread = threading.Thread(target=self._run, name="sqlqueue-report", daemon=True)
         listeners.add(forwarded, self._events.append)
         listeners.add([WorkerStarting], self._note_start)
 
-    def __enter__(self) -> None:
+    def __enter__(self) -> Reporter:
         self._thread.start()
+        return self
 
     def __exit__(self, *error: object) -> None:
         self._has_ended = True
@@ -49,6 +53,21 @@ class Reporter:
         self._beat()
         summary = self._worker.summary
         self._channel.send(Ended("error" if summary is None else summary.reason))
+
+    def offer_logging(self, *, has_handlers: bool) -> None:
+        """
+        Offer to log the supervising process's lines, and wait briefly for those that it has held back.
+        """
+        with self._sending:
+            self._channel.send(Loaded(has_handlers))
+        self._has_logged.wait(FIRST_LINES_SECONDS)
+
+    def _log(self, message: Log) -> None:
+        if message.lines:
+            emit_lines(message.lines)
+            with self._sending:
+                self._channel.send(Logged())
+        self._has_logged.set()
 
     def _note_start(self, event: WorkerStarting) -> None:
         self._has_started = True
@@ -63,7 +82,11 @@ class Reporter:
         while not self._has_ended:
             self._beat()
             try:
-                stop = self._channel.receive(HEARTBEAT_SECONDS) or stop
+                message = self._channel.receive(HEARTBEAT_SECONDS)
+                if isinstance(message, Log):
+                    self._log(message)
+                elif message is not None:
+                    stop = message
             except EOFError:
                 die_with_subprocesses()
             if stop is not None and request_stop(self._worker, stop.reason, abort=stop.abort):
