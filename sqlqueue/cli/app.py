@@ -225,12 +225,24 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     if needs_app and app is None:
         raise WrongUsage("no application: name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)")
     queue = Queue(prefix=prefix, schema=schema) if app is None else _load(*app)
-    if (url := setting("url")) is not None:
+    url = setting("url")
+    if url is not None and _keeps_its_database(queue):
+        tell(logging.WARNING, f"{url[1]} is not used, because the given application has a database of its own")
+    elif url is not None:
         configure(queue, *url, is_from_project=_given("url") is None)
     context.call_on_close(queue.close)
     if names := dict.fromkeys(context.obj["shard"]):
         return narrowed(queue, names) if len(names) > 1 else queue.shard(*names)
     return queue
+
+
+def _keeps_its_database(queue: Queue) -> bool:
+    """
+    Earlier releases read no pyproject.toml of a parent directory. A command that worked then must keep its database.
+    """
+    is_url_from_above = started_in() is not None and _given("url") is None
+    has_database = bool(queue.shards) or parts_of(queue).database.source is not None
+    return is_url_from_above and has_database and _given("app") is not None
 
 
 def load_jobs(queue: Queue, modules: Iterable[str] = ()) -> None:

@@ -146,7 +146,8 @@ def below(directory, monkeypatch):
         ({"acme.py": f"{IMPORT}import sqlalchemy\nqueue = Queue(sqlalchemy.create_engine('sqlite:///engine.db'))"}, "", "engine.db"),
         ({"docs/guides/acme.py": "1 / 0"}, "", "acme.db"),
         ({"pyproject.toml": URL}, "", "set.db"),
-        ({"pyproject.toml": URL}, "--app acme:queue", "set.db"),
+        ({"pyproject.toml": URL, "acme.py": f"{IMPORT}queue = Queue()"}, "--app acme:queue", "set.db"),
+        ({"pyproject.toml": URL + "app = 'acme:queue'"}, "", "set.db"),
         ({"pyproject.toml": URL}, "--prefix other_", "set.db"),
         ({}, "--app acme:queue", "acme.db"),
     ],
@@ -192,6 +193,13 @@ def test_an_application_in_the_subdirectory_keeps_its_own_database(directory, be
     result = run("migrate", "--app", "example:queue")
     assert result.stderr == "warning: url in ../../pyproject.toml is not used, because example is in the current directory\n"
     assert databases(directory) == ["docs/guides/acme.db"]
+
+
+def test_a_given_application_keeps_its_database_as_in_earlier_releases(directory, below):
+    write(directory, {"pyproject.toml": URL})
+    result = run("migrate", "--app", "acme:queue")
+    assert result.stderr == "warning: url in ../../pyproject.toml is not used, because the given application has a database of its own\n"
+    assert databases(directory) == ["acme.db"]
 
 
 def test_a_command_that_needs_nothing_of_the_project_stays_where_it_is(directory, below):
