@@ -6,31 +6,23 @@ No error quotes the value of an argument that may be sensitive.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
-from .._arguments.annotations import unwrap
-from .._arguments.json_codecs import JSON, Misfit
-from .._arguments.serialization import HIDDEN, MESSAGE, RESERVED, REST, TASK, from_json, shown_name, to_json
-from .._arguments.task_payloads import read_task, task_entry, write_task
-from .._arguments.untyped import restore, split
+from .._arguments.encryption import PLACEHOLDERS, PRECAUTION
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import MESSAGE, RESERVED, REST, TASK, Serializer, from_json, shown_name, to_json
+from .._arguments.task_payloads import read_task, split_library_json, task_entry, write_task
+from .._arguments.untyped import split
 from .._jobs.job import Job
 from .._jobs.registry import Registry
-from .._jobs.tasks import Task, may_shift_arguments
-from .._jobs.typed_values import parse_value
+from .._jobs.tasks import Task, TaskHooks, may_shift_arguments
+from .._jobs.wording import type_name
 from ..errors import ArgumentError, SqlQueueError
+from .typed_arguments import TypedText, read_argument
 
-__all__ = ["TypedText", "changed_payload"]
-
-
-class TypedText(NamedTuple):
-    """
-    A value as a person has typed it. `quote` is that of `parse_value`.
-    """
-
-    text: str
-    quote: Callable[[str], str] = str
+__all__ = ["changed_payload"]
 
 
 def changed_payload(
@@ -58,7 +50,12 @@ def changed_payload(
     if not registry.keyring:
         return text
     # What a producer has encrypted stays so, even if this code does not mark it.
-    return registry.keyring.encrypt(text, lambda key: job.signature.may_show(key) and as_stored.get(key) != HIDDEN)
+    was_encrypted = {key for key, value in as_stored.items() if value in PLACEHOLDERS}
+    return registry.keyring.encrypt(
+        text,
+        may_show=lambda key: job.signature.may_show(key) and key not in was_encrypted,
+        is_unknown=lambda key: job.signature.may_show(key) and as_stored.get(key) == PRECAUTION,
+    )
 
 
 def _change_arguments(
@@ -100,8 +97,8 @@ def _change_message(
         if name not in arguments and name in job.signature.positional[: len(task.args)] and REST in arguments:
             raise ArgumentError(f"{job.name}: {shown_name(name)} is stored without its name, so set all of {REST!r}")
         if name not in arguments:
-            job.signature.serializer_for(name)  # raises for an unknown name
-        arguments[name] = _in_library_json(job, name, value)
+            _serializer(job, name)  # raises for an unknown name
+        arguments[name] = _in_library_json(job, name, value, arguments.get(name))
     if not isinstance(arguments.get(REST, []), list):
         raise ArgumentError(f"{job.name}: {REST!r} must be a list")
     # Those behind a removed argument are passed by name from now on.
@@ -123,65 +120,46 @@ def _remove(job: Job[..., Any], arguments: dict[str, Any], name: str) -> None:
     del arguments[name]
 
 
-def _in_library_json(job: Job[..., Any], name: str, value: object) -> JSON:
+def _in_library_json(job: Job[..., Any], name: str, value: object, old: JSON) -> JSON:
     if not isinstance(job, Task) or job.hooks is None:
         encoded, types = _encoded(job, name, value, None)
         if types:
             raise ArgumentError(f"{job.name}: the message of a task cannot store the types in {shown_name(name)}")
         return encoded
-    if isinstance(value, TypedText):
-        return _parsed(job, name, value)
+    if not isinstance(value, TypedText):
+        return _encoded_by_library(job.hooks, name, value)
+    serializer = job.signature.declared_serializer(name)
+    _, old_types = split_library_json(old)
+    value = read_argument(value, name, serializer, old_types, is_secret=not job.signature.may_show(name))
+    # A library converts nothing by annotations. So a task that was sent the JSON form of its type expects that form.
+    if old_types or not isinstance(old, str | list | dict):
+        with suppress(ArgumentError):
+            return _encoded_by_library(job.hooks, name, value)
+    return split(serializer.encode(value))[0]
+
+
+def _encoded_by_library(hooks: TaskHooks, name: str, value: object) -> JSON:
     try:
-        return job.hooks.encode(value)
+        return hooks.encode(value)
     except SqlQueueError:
         raise
     except Exception as error:  # its message may quote the value
-        problem = type(error).__name__
-    raise ArgumentError(f"{job.name}: its library cannot serialize {shown_name(name)} ({problem})")
+        problem = type_name(error)
+    raise ArgumentError(f"the task's library cannot serialize {shown_name(name)} ({problem})")
 
 
 def _encoded(job: Job[..., Any], name: str, value: object, old_types: JSON) -> tuple[JSON, JSON]:
     """
     A value as plain JSON, and its type table.
     """
-    serializer = job.signature.serializer_for(name)
+    serializer = _serializer(job, name)
     if isinstance(value, TypedText):
-        value = _read(job, name, value, old_types)
+        value = read_argument(value, name, serializer, old_types, is_secret=not job.signature.may_show(name))
     return split(serializer.encode(value))
 
 
-def _read(job: Job[..., Any], name: str, typed: TypedText, old_types: JSON) -> object:
-    """
-    The Python value for a text. It is JSON, unless the parameter only takes it as a string, such as 9.90 for a Decimal.
-    """
-    serializer = job.signature.serializer_for(name)
-    if unwrap(serializer.annotation) is str and not typed.text.startswith('"'):
-        return typed.text
-    value = _parsed(job, name, typed)
-    try:
-        return serializer.decode(_with_old_types(job, name, value, old_types))
-    except ArgumentError:
-        if isinstance(value, int | float) and not isinstance(value, bool):
-            with suppress(ArgumentError):
-                return serializer.decode(_with_old_types(job, name, typed.text.strip(), old_types))
-        raise
-
-
-def _with_old_types(job: Job[..., Any], name: str, value: JSON, old_types: JSON) -> Any:
-    """
-    Without an annotation, only the stored types say that a string stands for a UUID or a date.
-    """
-    if value is None:
-        return None
-    with suppress(Misfit):
-        return restore(value, old_types)
-    kind = f"a {old_types}" if isinstance(old_types, str) else "stored with types that JSON lacks"
-    raise ArgumentError(
-        f"{job.name}: {shown_name(name)} was {kind}, which the new value does not fit: "
-        "to store it as plain JSON, both remove and set the argument"
-    )
-
-
-def _parsed(job: Job[..., Any], name: str, typed: TypedText) -> JSON:
-    quote = typed.quote if job.signature.may_show(name) else None
-    return parse_value(typed.text, f"the value of {shown_name(name)}", quote=quote)
+def _serializer(job: Job[..., Any], name: str) -> Serializer:
+    if not job.signature.takes(name):
+        known = ", ".join(job.signature.names) or "none"
+        raise ArgumentError(f"{job.name} has no parameter {shown_name(name)}; it has: {known}")
+    return job.signature.serializer_for(name)

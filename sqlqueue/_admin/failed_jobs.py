@@ -18,6 +18,7 @@ from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
+from .._jobs.wording import type_name
 from .._lifecycle.retries import forget_failed, retry_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
@@ -242,5 +243,5 @@ def _valid_ids(id: Any) -> Sequence[int]:
     ids = set(id) if isinstance(id, Iterable) and not isinstance(id, str | bytes) else {id}
     for number in ids:
         if type(number) is not int:
-            raise OptionError(f"id must be an integer or several, got {type(number).__name__}")
+            raise OptionError(f"id must be an integer or several, got {type_name(number)}")
     return sorted(number for number in ids if 0 < number <= MAX_ID)

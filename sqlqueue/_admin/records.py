@@ -13,12 +13,14 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN, from_json, without_reserved
+from .._arguments.serialization import HIDDEN, from_json
+from .._arguments.task_payloads import plain_arguments
 from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
 from .._driver.states import Reservation
 from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
+from .._jobs.failure import NOT_RECORDED
 from .._jobs.own_headers import CHECKPOINT, without_own_headers
 from .._jobs.registry import Registry
 from .._jobs.stored_keys import fair_key_in
@@ -211,7 +213,7 @@ def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON]
     The arguments that may be shown. Those of finished jobs were redacted when they were written, so they need no code.
     """
     try:
-        arguments = without_reserved(from_json(row["payload"]))
+        arguments = plain_arguments(from_json(row["payload"]))
         if row["state"] in FINISHED and not registry.knows(row["name"]):
             return arguments
         signature = registry.find(row["name"]).signature
@@ -225,7 +227,10 @@ def may_show_values(job: JobRecord, registry: Registry) -> bool:
     """
     Whether the job is known not to be sensitive, so that what it has computed from its arguments may be shown.
     """
-    return job.arguments is not None and HIDDEN not in job.arguments.values() and not registry.is_sensitive(job.name)
+    if job.arguments is None or HIDDEN in job.arguments.values() or registry.is_sensitive(job.name):
+        return False
+    # A step with a `Sensitive` parameter that has only raised so far has left no other trace.
+    return not any(NOT_RECORDED in str(error) for error in (job.last_error, *(one.error for one in job.errors)))
 
 
 def _headers(text: str | None) -> dict[str, str]:

@@ -17,7 +17,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import from_json, without_reserved
+from .._arguments.serialization import from_json
+from .._arguments.task_payloads import plain_arguments
 from .._consumer.lanes import find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.connections.transactions import Run
@@ -30,6 +31,7 @@ from .._jobs.registry import Registry
 from .._jobs.steps import Kind
 from .._jobs.stored_keys import stored_key
 from .._jobs.task_ids import made_up_id
+from .._jobs.wording import type_name
 from ..errors import ArgumentError, OptionError
 from .fair_keys import has_fair_key
 from .records import JobRecord, job_tables, record_of, select_records, start_of, visible_arguments
@@ -347,7 +349,7 @@ class Search:
         arguments = visible_arguments(row, self.registry)
         if arguments is None and not self.visible_only:
             with suppress(ArgumentError):
-                arguments = without_reserved(from_json(row["payload"]))
+                arguments = plain_arguments(from_json(row["payload"]))
         return arguments
 
     def _confirms(self, row: sa.RowMapping, terms: Iterable[Term]) -> bool:
@@ -368,6 +370,6 @@ def _check_reason(reason: str, name: str) -> None:
 
 def _check_timestamp(moment: object, name: str) -> None:
     if not isinstance(moment, datetime):
-        raise OptionError(f"{name} must be a datetime with a time zone, got {type(moment).__name__}")
+        raise OptionError(f"{name} must be a datetime with a time zone, got {type_name(moment)}")
     if moment.utcoffset() is None:
         raise OptionError(f"{name} must have a time zone")

@@ -17,11 +17,12 @@ import sqlalchemy as sa
 
 from .._arguments.annotations import UnsupportedAnnotation
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import Serializer, from_json
+from .._arguments.serialization import MESSAGE, Serializer, from_json
 from .._arguments.untyped import split
 from .._jobs.options import JOB_NAME
 from .._jobs.stored_keys import stored_order
 from .._jobs.task_ids import job_id_in
+from .._jobs.wording import type_name
 from ..errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
@@ -29,7 +30,10 @@ __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "pars
 MAX_LENGTH = 500
 MAX_TERMS = 10
 MAX_PATTERN = 1000  # SQLite refuses long LIKE patterns
-TOKEN = re.compile(r"""(?:([\w.-]+)\s*=\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))""")
+TOKEN = re.compile(r"""(?:([\w.-]+)\s*=(?!=)\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))""")
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+UUID_ENDING = 13
+"""The last group of a UUID and its closing quote, which are the same with and without dashes."""
 JOB_ID = re.compile(r"#?([0-9]{1,18})")
 NAME_WITH_TASK_ID = re.compile(r"[^\s\[\]]*\[([^\s\[\]]+)\][:,.]?")
 
@@ -99,7 +103,7 @@ class Term:
             for text in texts
             if not text.startswith('"')
         ]
-        shortest = min(texts, key=len)
+        shortest = min((text[-UUID_ENDING:] if UUID.fullmatch(text[1:-1]) else text for text in texts), key=len)
         quick = [has(shortest)] if all(shortest in text for text in texts) else []
         return sa.and_(*quick, *key, sa.or_(*whole))
 
@@ -110,11 +114,21 @@ class Term:
         found = {
             "id": self.id == row["id"],
             "task id": self.task_id is not None and self.task_id in task_ids,
+            "later task": self._is_later_link(row) and self.task_id not in task_ids,
             "name": self.word is not None and self.word.lower() in str(row["name"]).lower(),
             "key": row["id"] in self.receivers,
             "ordered_by": self.text is not None and stored_order(self.text) == row["ordered_by"],
         }
         return [what for what, is_match in found.items() if is_match]
+
+    def _is_later_link(self, row: sa.RowMapping) -> bool:
+        """
+        Whether the row's task is going to send the task with this id. The sender of a chain gets the last link's id.
+        """
+        if not UUID.fullmatch(self.task_id or ""):
+            return False
+        _, _, message = str(row["payload"]).partition(f'"{MESSAGE}":')
+        return any(f'"{key}":"{self.task_id}"' in message for key in ("task_id", "message_id"))
 
     def occurs_in(self, arguments: dict[str, JSON] | None) -> bool:
         return any(
@@ -148,6 +162,8 @@ def parse_search(text: str) -> tuple[Term, ...]:
         values: tuple[JSON, ...] = (word,)
         with suppress(ArgumentError):  # 4711 finds both the number and the string
             values += (from_json(f'{{"value":{bare}}}')["value"],)
+        if UUID.fullmatch(word):  # a UUID is stored in lower case, and by Kombu without dashes
+            values = tuple(dict.fromkeys((word, word.lower(), word.lower().replace("-", ""))))
         whole = f"{key}={word}" if key else word
         terms.append(Term(key or None, values, None if key else word or None, whole or None))
     if len(terms) > MAX_TERMS:
@@ -187,7 +203,7 @@ def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     They differ in the order of a set, for example.
     """
     found = []
-    refusal = ArgumentError(f"arguments: {name} is a {type(value).__name__}, which cannot be serialized to JSON")
+    refusal = ArgumentError(f"arguments: {name} is a {type_name(value)}, which cannot be serialized to JSON")
     for annotation in (object, type(value)):
         try:
             found.append(split(Serializer(f"arguments: {name}", annotation).encode(value))[0])

@@ -18,7 +18,7 @@ from .._arguments.serialization import HIDDEN, read_value
 from .._database import in_groups
 from .._database.schema import Query, Tables
 from .._database.versions import has_v4
-from .._jobs.failure import one_line
+from .._jobs.failure import NOT_RECORDED, one_line
 from .._jobs.steps import Kind
 from .._steps.mailboxes import kind_of_row
 from .._steps.records import SECRET, WAITING, split_name
@@ -82,7 +82,8 @@ def list_steps(connection: sa.Connection, tables: Tables, job_id: int, *, shows_
     query = _reading(tables).add_columns(steps.result, steps.member).where(steps.job_id == job_id)
     rows = connection.execute(query).all() if has_v4(connection, tables) else ()
     # A step with a `Sensitive` parameter has made the job sensitive.
-    shows_values = shows_values and not any(row.member == -SECRET for row in rows)
+    own = [row for row in rows if row.kind in (Kind.STEP, Kind.BACKOFF)]
+    shows_values = shows_values and not any(row.member == -SECRET or NOT_RECORDED in str(row.error) for row in own)
     children: defaultdict[int, list[JSON]] = defaultdict(list)
     for row in sorted((row for row in rows if row.kind == Kind.CHILD), key=lambda row: row.member or 0):
         children[row.batch_id].append(_value(row.result))

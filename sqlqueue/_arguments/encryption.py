@@ -22,10 +22,11 @@ from .._jobs.wording import type_name
 from ..errors import ArgumentError, NotConfigured, OptionError
 from .serialization import HIDDEN, RESERVED, from_json, to_json
 
-__all__ = ["KEYED_PREFIX", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
+__all__ = ["KEYED_PREFIX", "PLACEHOLDERS", "PRECAUTION", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
 
 ENTRY = "encrypted"
 PRECAUTION = "(encrypted)"
+PLACEHOLDERS = (HIDDEN, PRECAUTION)
 # Quotes come from .env files and from print(bytes). Splitting a quoted list at its commas leaves unpaired quotes.
 KEY = re.compile(r"""(?:b?["'])?(?P<digits>[A-Za-z0-9_+/-]+)=?["']?""")
 KEY_DIGITS = 43
@@ -85,7 +86,7 @@ class Keyring:
         if not is_encrypted(payload):
             unknown = set(filter(is_unknown, secret)) if is_unknown else ()
             return self._encrypt(payload, secret, unknown) if secret else text
-        if any(payload[name] not in (HIDDEN, PRECAUTION) for name in secret):
+        if any(payload[name] not in PLACEHOLDERS for name in secret):
             with suppress(MissingKey, TamperedValue):  # the caller may be the transaction that fails a job
                 return self.reencrypt(text, may_show)
         return text

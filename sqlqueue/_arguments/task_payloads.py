@@ -10,13 +10,16 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
 from uuid import UUID
 
 from ..errors import ArgumentError
+from .json_codecs import JSON, MAX_LEVELS, Misfit
 from .serialization import MESSAGE, RESERVED, REST, TASK, to_json, with_types, without_reserved
+from .untyped import UNTYPED_CODEC, split
 
 __all__ = [
     "PREFIX",
@@ -26,7 +29,9 @@ __all__ = [
     "kept_entry",
     "native_call",
     "open_entry",
+    "plain_arguments",
     "read_task",
+    "split_library_json",
     "task_entry",
     "write_task",
 ]
@@ -157,6 +162,25 @@ def native_call(payload: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any]]:
         )
     args, kwargs = _restored([task.args, task.kwargs])
     return args, kwargs
+
+
+def split_library_json(value: JSON) -> tuple[JSON, JSON]:
+    """
+    An argument of a task as a native job would store it: plain JSON, and a type table in place of Kombu's wrappers.
+    """
+    with suppress(Misfit, ArithmeticError, AttributeError, RecursionError, TypeError, ValueError):  # a damaged wrapper
+        return split(UNTYPED_CODEC.encode(_restored(value), MAX_LEVELS))
+    return value, None
+
+
+def plain_arguments(payload: Mapping[str, JSON]) -> dict[str, JSON]:
+    """
+    The arguments of any payload as plain JSON, so that those of tasks are shown and searched like the others.
+    """
+    arguments = without_reserved(payload)
+    if task_entry(payload) is None:
+        return arguments
+    return {name: split_library_json(value)[0] for name, value in arguments.items()}
 
 
 def _restored(value: Any) -> Any:

@@ -22,7 +22,7 @@ from .._arguments.task_payloads import native_call, task_entry
 from .._telemetry.logs import warn
 from ..errors import ArgumentError, RegistrationError
 
-__all__ = ["Signature", "UnresolvedAnnotations", "signature_of", "supplies"]
+__all__ = ["VARIADIC", "Signature", "UnresolvedAnnotations", "signature_of", "supplies"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 SUPPLIED = "_sqlqueue_supplied"

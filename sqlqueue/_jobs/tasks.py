@@ -5,18 +5,18 @@ Jobs that another library defines and calls: Celery's tasks and Dramatiq's actor
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from inspect import Parameter
-from typing import Annotated, Any, Literal, NamedTuple, Protocol
+from typing import Annotated, Any, Literal, NamedTuple, Optional, Protocol
 
 from .._arguments.annotations import parts_of
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import REST, Sensitive
+from .._arguments.serialization import REST, Sensitive, Serializer
 from .._arguments.task_payloads import StoredTask, read_task
 from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
-from .signature import Signature
+from .signature import VARIADIC, Signature
 
 __all__ = ["ADAPTER_JOBS", "Interrupted", "Library", "Process", "Task", "TaskHooks", "entering", "may_shift_arguments"]
 
@@ -143,6 +143,21 @@ class TaskSignature(Signature):
     def may_show(self, name: str) -> bool:
         # A sender without the code stores all positional arguments under one name.
         return not self.sensitive if name == REST else super().may_show(name)
+
+    def declared_serializer(self, name: str) -> Serializer:
+        """
+        A serializer for the type that a parameter is annotated with. It takes any value if that type cannot be used.
+        """
+        place = f"{self._name}(): {name}"
+        with suppress(Exception):  # the library does not need the annotation, so it may be anything
+            (parameter,) = (one for one in self._read_parameters() if one.name == name and one.kind not in VARIADIC)
+            annotation = self._evaluate(parameter)
+            if parameter.default is None:
+                annotation = Optional[annotation]  # noqa: UP045  # not every annotation supports |
+            serializer = Serializer(place, annotation)
+            serializer.is_sensitive = not self.may_show(name)
+            return serializer
+        return Serializer(place, Any)
 
     def _check_function(self) -> None:
         self.is_async = False  # the library awaits it

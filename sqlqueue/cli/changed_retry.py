@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 import click
 
-from .._admin.argument_changes import TypedText
 from .._admin.changed_retries import RetryChanges
 from .._admin.display import describe_rewind
+from .._admin.typed_arguments import TypedText
 from .._queue import Queue, parts_of
 from .app import tell
 from .errors import Failure, WrongUsage

@@ -201,7 +201,10 @@ def _quoted(word: str) -> str:
     Restore the quotes that the shell has taken from city="New York".
     """
     key, equals, value = word.rpartition("=")
-    return f'{key}{equals}"{value}"' if " " in value and '"' not in value else word
+    if " " not in value or value.startswith(("'", '"')):
+        return word
+    quote = "'" if '"' in value else '"'
+    return f"{key}{equals}{quote}{value}{quote}"
 
 
 def _open_with_jobs(*, needs_app: bool) -> Queue:

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 
 import click
 
+from .._jobs.wording import plain_number
 from .._runs.held_job import Progress
 
 __all__ = [
@@ -147,7 +148,7 @@ def describe_progress(progress: Progress) -> str:
 
 
 def _format_amount(amount: float) -> str:
-    return f"{amount:g}" if amount < 100_000 else f"{amount:.0f}"  # "g" keeps six digits
+    return plain_number(float(f"{amount:g}")) if amount < 100_000 else f"{amount:.0f}"  # "g" keeps six digits
 
 
 def print_fields(fields: Mapping[str, object]) -> None:

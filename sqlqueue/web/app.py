@@ -187,7 +187,7 @@ class _Site:
             body += part
             if len(body) > LARGEST_FORM:
                 return PlainTextResponse("this form is too large", 413, HEADERS)
-        form = parse_qs(body.decode("utf-8", "replace"))
+        form = parse_qs(body.decode("utf-8", "replace"), keep_blank_values=True)
         if (refusal := _refusal(request, form.get("token", [""])[0])) is not None:
             return PlainTextResponse(refusal, 403, HEADERS)
         return await run_in_threadpool(self._change, change, request, form, user)
@@ -234,7 +234,7 @@ def _handle_form(handle: Callable[[View], Rendering | str], view: View, form: Fo
 
 
 def _change_many(view: View, form: Form, user: str) -> Rendering | str:
-    return change_many(view, sorted({parse_integer(id, "id") for id in form.get("id", [])}), user)
+    return change_many(view, sorted({parse_integer(id, "id") for id in form.get("id", []) if id}), user)
 
 
 def _limit_paths(app: ASGIApp) -> ASGIApp:

@@ -9,11 +9,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from .._admin.argument_changes import TypedText
 from .._admin.changed_retries import RetryChanges
 from .._admin.display import describe_rewind
 from .._admin.records import JobRecord
-from .._arguments.serialization import HIDDEN, REST
+from .._admin.typed_arguments import TypedText
+from .._arguments.encryption import PLACEHOLDERS
+from .._arguments.serialization import REST
 from .._jobs.parsing import parse_timestamp
 from .._jobs.registry import Registry
 from ..errors import SqlQueueError
@@ -103,14 +104,14 @@ def _fields(job: JobRecord, registry: Registry) -> Iterator[Field]:
     left = MAX_PREFILLED
     for name in dict.fromkeys((*job.arguments, *(() if is_by_position else signature.names))):
         is_stored = name in job.arguments
-        is_secret = job.arguments.get(name) == HIDDEN or not signature.may_show(name)
+        is_secret = job.arguments.get(name) in PLACEHOLDERS or not signature.may_show(name)
         text = json.dumps(job.arguments[name], ensure_ascii=False) if is_stored and not is_secret else ""
         if not is_stored:
             hint = "Required, but missing." if name in signature.required else "Not given, so it has its default."
         elif not signature.takes(name) and name != REST:
             hint = "The job has no such parameter."
         elif is_secret:
-            hint = "Sensitive. Leave it empty to keep its value."
+            hint = "It is not shown. Leave it empty to keep its value."
         elif len(text) > left or not text.isprintable():
             text = ""
             hint = "Its value cannot be shown here. Leave it empty to keep it."
@@ -124,8 +125,9 @@ def _changes(typed: Mapping[str, str], fields: list[Field]) -> RetryChanges:
     unset = [field.name for field in fields if f"unset:{field.name}" in typed]
     arguments = {}
     for field in fields:
-        text = typed.get(f"value:{field.name}", "")
-        if text.strip() and not _is_same_json(text, field.text):
+        text = typed.get(f"value:{field.name}", field.text)
+        may_be_empty = field.text != "" and field.name not in unset
+        if (text.strip() or may_be_empty) and not _is_same_json(text, field.text):
             arguments[field.name] = TypedText(text)
     return RetryChanges(arguments=arguments, unset=unset, from_step=typed.get("from_step") or None)
 

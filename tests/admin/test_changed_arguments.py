@@ -91,6 +91,8 @@ def test_the_job_keeps_its_id_its_steps_its_signal_its_chain_and_its_batch(shop)
         (str | None, "a", "null", None),
         (str | None, None, "0123", "0123"),
         (str | None, None, "123", "123"),
+        (str | None, None, "true", "true"),
+        (bytes, b"a", '"YWJj"', b"abc"),
         (bool, True, "false", False),
         (Decimal, Decimal(1), "9.90", Decimal("9.90")),
         (date, date(2026, 1, 1), "2026-02-03", date(2026, 2, 3)),
@@ -131,7 +133,7 @@ def parcel(parts: int, owner=None, note: str = "") -> None: ...
     [
         (("--set", "parts=many"), "parts is of type str, not int"),
         (("--set", "parts=True"), "write true for the JSON value"),
-        (("--set", "prats=2"), "has no parameter 'prats'"),
+        (("--set", "prats=2"), "has no parameter 'prats'; it has: parts, owner, note"),
         (("--set", "$sqlqueue=2"), "has no parameter '$sqlqueue'"),
         (("--set", "owner=7"), "'owner' was a uuid"),
         (("--set", "note=" + "x" * 1000), "more than max_payload=1000"),
@@ -150,6 +152,11 @@ def test_a_refusal_says_why_and_changes_nothing(shop, options, words):
     before = everything(shop)
     assert words in refused(2, *retry(id, *options))
     assert everything(shop) == before
+
+
+def test_a_plain_word_is_not_taken_for_base64(shop):
+    id = fail_once(shop, lambda data: None, b"a")
+    assert "base64 in double quotes" in refused(2, *retry(id, "--set", "data=abcd"))
 
 
 def test_a_dry_run_checks_the_values_and_changes_nothing(shop):
@@ -221,6 +228,7 @@ def test_what_a_producer_without_the_code_has_encrypted_stays_so(shop):
     shop.job(name="job")(parcel)
     shop.failed.retry(id=id, arguments={"parts": 2})
     assert "hunter" not in everything(shop)
+    assert shop.arguments(id) == {"parts": "(encrypted)", "note": "(encrypted)"}
 
 
 @pytest.mark.parametrize("name", ["job", "j" * 180])

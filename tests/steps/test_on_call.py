@@ -8,6 +8,7 @@ import asyncio
 import json
 import re
 import sys
+from contextlib import suppress
 from datetime import date
 from types import ModuleType
 from typing import Annotated
@@ -106,6 +107,28 @@ def test_a_sensitive_job_that_has_only_waited_shows_no_values(shop):
     send(shop, "code", "hunter2")
     shop.drain()
     assert results(shop, id)["code"] == "(sensitive)"
+
+
+@pytest.mark.parametrize("is_caught", [False, True])
+def test_a_step_with_a_secret_that_raises_hides_the_values_too(shop, is_caught):
+    def use(token: Annotated[str, Sensitive]) -> None:
+        raise ConnectionError
+
+    def flow(context):
+        with suppress(ConnectionError if is_caught else ()):
+            context.step("use", use, context.step("fetch", lambda: "hunter2"))
+        context.sleep("nap", 60)
+
+    id = start(shop, flow, max_attempts=1)
+    shop.drain()
+    assert results(shop, id)["fetch"] == "(sensitive)"
+
+
+@pytest.mark.parametrize("value", ["dGVzdA==", 'say "hi" now'])
+def test_the_command_finds_a_value_with_equals_signs_or_quotes(shop, value):
+    shop.job(name="note")(lambda text: None).enqueue_now(value)
+    for word in (value, f"text={value}"):
+        assert len(done("jobs", "list", word).splitlines()) == 2
 
 
 def test_without_the_code_no_values_are_shown(shop, queue, database, monkeypatch):

@@ -5,8 +5,12 @@ Finding a task by the id in a log, and changing its arguments.
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
+import sys
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from types import ModuleType
 from typing import Annotated
+from uuid import UUID
 
 import dramatiq
 import pytest
@@ -14,7 +18,8 @@ from celery import chain, current_task
 
 from sqlqueue import ArgumentError, Queue, ResultNotKept, Sensitive
 from sqlqueue.celery import attach
-from tests.support.cli import directory, done  # noqa: F401  # a fixture
+from sqlqueue.dramatiq import SqlQueueBroker
+from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
 from tests.support.encryption import dump, key
 
 pytestmark = [pytest.mark.any_database, pytest.mark.usefixtures("directory")]
@@ -193,3 +198,77 @@ def test_a_changed_actor_keeps_its_message_id_and_its_pipeline(queue, broker):
     queue.failed.retry(id=queue.search(message.message_id, state="failed")[0].id, arguments={"parts": 2})
     queue.drain().assert_all_done()
     assert (got, message.get_result()) == ([3], 3)
+
+
+ORDER, OTHER = UUID("d4c1eb6f-60b6-46be-a98c-6dec5edf9171"), UUID(int=2)
+
+
+@pytest.fixture
+def as_app(shop, monkeypatch):
+    module = ModuleType("task_shop")
+    module.queue = shop
+    monkeypatch.setitem(sys.modules, "task_shop", module)
+    return "--app", "task_shop"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "old", "typed", "new"),
+    [
+        (Decimal, Decimal("1.10"), "9.90", Decimal("9.90")),
+        (Decimal, 1.1, "9.90", Decimal("9.90")),
+        (None, Decimal("1.10"), "9.90", Decimal("9.90")),
+        (None, {"ids": [ORDER]}, f'{{"ids": ["{OTHER}"]}}', {"ids": [OTHER]}),
+        (date | None, None, "2026-01-31", date(2026, 1, 31)),
+        (str, "01067", "10115", "10115"),
+        (UUID, str(ORDER), str(OTHER), str(OTHER)),
+        ("Undefined", 1, "2", 2),
+    ],
+)
+def test_a_typed_value_has_the_type_that_the_task_expects(shop, celery, as_app, annotation, old, typed, new):
+    got = []
+
+    def bill(value):
+        got.append(value)
+
+    bill.__annotations__ = {"value": annotation} if annotation else {}
+    shop.cancel(job := shop.search(celery.task(name="bill")(bill).delay(old).id)[0].id)
+    if new == date(2026, 1, 31):
+        assert "jobs show --arguments" in refused(2, "failed", "retry", str(job), "--set", "value=tomorrow", *as_app)
+    done("failed", "retry", str(job), "--set", f"value={typed}", *as_app)
+    shop.drain()
+    assert repr(got) == repr([new])
+
+
+@pytest.mark.parametrize("shop", ["plain"], indirect=True)
+def test_an_actor_gets_the_json_form_of_its_annotation(shop, as_app, monkeypatch):
+    monkeypatch.setattr(dramatiq.broker, "global_broker", SqlQueueBroker(shop))
+    got = []
+
+    @dramatiq.actor(actor_name="bill")
+    def bill(code: str, day: date | None):
+        got.append((code, day))
+
+    shop.cancel(job := shop.search(bill.send("a", None).message_id)[0].id)
+    done("failed", "retry", str(job), "--set", "code=5", "--set", "day=2026-01-31", *as_app)
+    shop.drain()
+    assert got == [("5", "2026-01-31")]
+
+
+@pytest.mark.every_database
+def test_the_typed_arguments_of_a_task_are_shown_and_found_like_those_of_a_job(shop, celery):
+    id = celery.task(name="bill")(lambda order, amount, day: None).delay(ORDER, Decimal("1.10"), date(2026, 1, 31)).id
+    for _ in ("queued", "kept"):
+        assert shop.search(id)[0].arguments == {"order": str(ORDER), "amount": "1.10", "day": "2026-01-31"}
+        for text in (str(ORDER), f"order={str(ORDER).upper()}", "amount=1.10", "day=2026-01-31"):
+            assert [job.task_id for job in shop.search(text)] == [id]
+        assert shop.search("decimal") == shop.search(str(OTHER)) == []
+        shop.drain()
+
+
+@pytest.mark.parametrize("shop", ["plain"], indirect=True)
+def test_the_id_of_a_chain_finds_the_link_that_holds_it_up(shop, celery, database):
+    divide = celery.task(name="divide")(lambda number: 1 / number)
+    result = chain(divide.s(0), divide.s()).delay()
+    shop.drain()
+    assert found(shop, result.id) == [("failed", result.parent.id)]
+    assert done("jobs", "list", result.id, "--url", database.url).endswith("later task\n")

@@ -132,6 +132,17 @@ def test_the_form_sets_a_secret_and_removes_an_argument(page, queue, parcel):
     assert calls[1] == (7, 2, " hunter2", "Storgata 1", "", 99)
 
 
+def test_a_field_that_is_emptied_becomes_an_empty_string(page, queue, parcel):
+    id, _ = parcel
+    queue.failed.retry(id=id, arguments={"note": "old"})
+    queue.drain()
+    page.goto(f"failed/{id}/retry")
+    page.locator("[name='value:note']").clear()
+    page.locator("#proceed").click()
+    expect(page.get_by_role("status")).to_have_text(f"Job {id} retried with a new value for 'note'.")
+    assert queue.arguments(id)["note"] == ""
+
+
 def test_a_form_about_an_earlier_failure_changes_nothing(page, queue, parcel):
     id, _ = parcel
     page.goto(f"failed/{id}/retry")

@@ -1,0 +1,67 @@
+"""
+From the text that a person has typed to the value of one argument.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from .._arguments.annotations import unwrap
+from .._arguments.json_codecs import JSON, Misfit
+from .._arguments.serialization import Serializer, shown_name
+from .._arguments.untyped import restore
+from .._jobs.typed_values import parse_value
+from ..errors import ArgumentError
+
+__all__ = ["TypedText", "read_argument"]
+
+HOW_TO_WRITE = "write it as «sqlqueue jobs show --arguments» shows such a value"
+
+
+class TypedText(NamedTuple):
+    """
+    A value as a person has typed it. `quote` is that of `parse_value`.
+    """
+
+    text: str
+    quote: Callable[[str], str] = str
+
+
+def read_argument(typed: TypedText, name: str, serializer: Serializer, old_types: JSON, *, is_secret: bool) -> object:
+    """
+    The Python value for a text. It is JSON, unless the parameter only takes it as a string, such as 9.90 for a Decimal.
+
+    Args:
+        old_types: the type table of the stored value. Without an annotation, only that says that a string is a UUID.
+
+    Raises:
+        ArgumentError: it does not fit.
+        OptionError: it is nearly JSON.
+    """
+    is_quoted = typed.text.startswith('"')
+    if unwrap(serializer.annotation) is str and not is_quoted:
+        return typed.text
+    parsed = parse_value(typed.text, f"the value of {shown_name(name)}", quote=None if is_secret else typed.quote)
+    try:
+        value = serializer.decode(_with_types(name, parsed, old_types))
+    except ArgumentError as error:
+        if type(parsed) in (int, float, bool):
+            with suppress(ArgumentError):
+                return serializer.decode(_with_types(name, typed.text.strip(), old_types))
+        raise ArgumentError(f"{error}; {HOW_TO_WRITE}") from None
+    if isinstance(value, bytes) and not is_quoted:  # a plain word may happen to be valid base64
+        raise ArgumentError(f"{shown_name(name)} takes bytes: write them as base64 in double quotes")
+    return value
+
+
+def _with_types(name: str, value: JSON, types: JSON) -> Any:
+    if value is None:
+        return None
+    with suppress(Misfit):
+        return restore(value, types)
+    kind = f"a {types}" if isinstance(types, str) else "stored with types that JSON lacks"
+    raise ArgumentError(
+        f"{shown_name(name)} was {kind}, which the new value does not fit (to drop the type, both remove and set it)"
+    )
