@@ -5,7 +5,6 @@ A running job in the form of `celery inspect active`.
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,6 +15,7 @@ from .._admin.records import start_of
 from .._admin.worker_descriptions import HealthyWorker
 from .._arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
 from .._arguments.task_payloads import task_entry
+from .._jobs.task_ids import made_up_id
 from .._tasks.text import job_name, unparse
 from ..errors import ArgumentError
 
@@ -46,7 +46,7 @@ def describe_active(row: sa.RowMapping, shard: str | None, worker: HealthyWorker
     name = next((name for name in description["tasks"] if job_name(name) == row["name"]), row["name"])
     started = start_of(row)  # stored when the lease is first renewed
     return {
-        "id": entry.get("id") or str(uuid.uuid5(uuid.NAMESPACE_OID, f"{shard}/{row['name']}/{row['id']}")),
+        "id": entry.get("id") or made_up_id(shard, row["name"], row["id"]),
         "name": name,
         "args": args,
         "kwargs": kwargs,
