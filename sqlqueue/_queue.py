@@ -21,11 +21,11 @@ from ._admin.changed_retries import ChangedRetries
 from ._admin.controls import Controls
 from ._admin.failed_jobs import FailedJobs
 from ._admin.finished_jobs import FinishedJobs
+from ._admin.job_filter import JobFilter
 from ._admin.job_queries import JobInfo, QueueStats
 from ._admin.records import JobRecord
 from ._admin.reports import Reports
 from ._admin.results import Results
-from ._admin.search import JobFilter
 from ._admin.search_terms import parse_search
 from ._admin.step_queries import SignalInfo
 from ._admin.workers import WorkerInfo

@@ -5,7 +5,6 @@ Wording that the command line and the dashboard share.
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -15,8 +14,6 @@ from .._arguments.json_codecs import JSON
 from .._arguments.serialization import HIDDEN
 from .._finished.attempts import AttemptError
 from .._jobs.steps import Kind
-from .._lifecycle.rewinding import Rewind
-from .._steps.forgetting import StepRow
 from .records import JobRecord
 from .states import FINISHED
 from .step_queries import StepInfo
@@ -24,7 +21,6 @@ from .step_queries import StepInfo
 __all__ = [
     "TimelineEntry",
     "can_run_now",
-    "describe_rewind",
     "describe_wait",
     "format_age",
     "format_arguments",
@@ -256,31 +252,3 @@ def why_not_run(id: int, job: JobRecord | None) -> str:
     if job.state == "blocked":
         return f"job {id} is blocked, and waits for {job.waits_for}"
     return f"job {id} is due already" if job.state == "pending" else f"job {id} is {job.state}"
-
-
-def describe_rewind(plan: Rewind) -> Iterator[str]:
-    """
-    The lines that say what a retry from a step repeats.
-    """
-    children: defaultdict[int | None, Counter[tuple[str, str]]] = defaultdict(Counter)
-    for row in plan.rows:
-        if row.kind == Kind.CHILD:
-            children[row.batch][row.name, row.state] += 1
-    for row in plan.rows:
-        if row.kind != Kind.CHILD:
-            yield f"  {row.kind} «{row.name}» ({row.state.replace('_', ' ')}): {_consequence(row)}"
-            for (name, state), count in children[row.batch].items():
-                yield f"    {count} job{'' if count == 1 else 's'} named {name} ({state}): may repeat"
-    if plan.has_checkpoint:
-        yield "its checkpoint is forgotten too, so its work outside steps repeats"
-    yield "no compensation is undone: an earlier step still counts as done, even if one of these has reversed it"
-
-
-def _consequence(row: StepRow) -> str:
-    if row.is_final:
-        return "stays timed out"
-    if row.has_taken_value:
-        return "its value returns to the job"
-    if row.kind == Kind.BACKOFF:
-        return "the step gets its attempts back"
-    return "may repeat" if row.kind in (Kind.STEP, Kind.JOIN) else "waits again"

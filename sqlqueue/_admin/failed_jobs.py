@@ -34,7 +34,7 @@ from .failed_queries import (
     list_failed,
     select_failed,
 )
-from .search import MAX_ID, JobFilter
+from .job_filter import MAX_ID, JobFilter
 from .stored_errors import describe_replay, find_stored_errors
 
 __all__ = ["FailedFilters", "FailedJobs"]

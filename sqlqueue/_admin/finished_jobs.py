@@ -11,9 +11,9 @@ from datetime import datetime
 from typing import Any, TypedDict, Unpack
 
 from ..errors import OptionError
+from .job_filter import JobFilter
 from .records import JobRecord
 from .reports import Reports
-from .search import JobFilter
 from .search_terms import argument_terms
 from .states import FINISHED, check_state
 

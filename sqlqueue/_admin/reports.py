@@ -24,10 +24,11 @@ from .._jobs.own_headers import CHILD, STEPS
 from .._jobs.registry import Registry
 from .._steps.children import parent_of
 from ..errors import ArgumentError
+from .job_filter import JobFilter
 from .job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .polling import poll_intervals
 from .records import JobRecord, may_show_values, read_job, visible_arguments
-from .search import JobFilter, Search
+from .search import Search
 from .states import QUEUED, QUEUED_FILTERS, check_state, in_state
 from .step_queries import SignalInfo, list_steps, untaken_signals
 from .why_waiting import explain

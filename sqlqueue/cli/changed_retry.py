@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import click
 
 from .._admin.changed_retries import RetryChanges
-from .._admin.display import describe_rewind
+from .._admin.rewind_lines import describe_rewind
 from .._admin.typed_arguments import TypedText
 from .._queue import Queue, parts_of
 from .app import tell

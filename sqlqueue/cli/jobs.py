@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import datetime
@@ -15,7 +14,6 @@ from typing import Any
 import click
 
 from .._admin.display import (
-    can_run_now,
     format_age,
     format_arguments,
     format_duration,
@@ -25,17 +23,14 @@ from .._admin.display import (
     run_seconds,
     timeline,
     waits_for_ever,
-    why_not_run,
 )
 from .._admin.fair_keys import largest_backlogs
+from .._admin.job_filter import JobFilter
 from .._admin.job_queries import info_of
 from .._admin.records import JobRecord
-from .._admin.search import JobFilter
 from .._admin.search_terms import parse_search
 from .._admin.states import QUEUED, STATE_FILTERS, STATES
-from .._admin.step_queries import StepInfo
 from .._arguments.serialization import from_json
-from .._jobs.steps import Kind
 from .._jobs.typed_values import syntax_error
 from .._queue import Queue, parts_of
 from .._steps.descendants import queued_descendants
@@ -45,6 +40,7 @@ from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, use
 from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
+from .job_waits import explain_unchanged
 from .output import (
     add_to_total,
     describe_progress,
@@ -315,25 +311,7 @@ def run_jobs(ids: Sequence[int], *, skip_wait: bool = False) -> None:
     --skip-wait. The exit code is 1 then.
     """
     queue = open_queue()
-    change_each(ids, partial(queue.run_now, skip_wait=skip_wait), "due now", partial(_why_not_run, queue))
-
-
-def _why_not_run(queue: Queue, id: int) -> str:
-    job = parts_of(queue).reports.record(id)
-    reason = why_not_run(id, job)
-    if job is None or not job.waits:
-        return reason
-    if can_run_now(job, skip_wait=True):
-        return f"{reason}: to end its sleep, add --skip-wait"
-    return f"{reason}: {_how_to_end(job.waits[-1], parts_of(queue).database.shard)}"
-
-
-def _how_to_end(wait: StepInfo, shard: str | None) -> str:
-    on_shard = "" if shard is None else f" --shard {shard}"
-    if wait.kind == Kind.JOIN:
-        return f"to list them, use «sqlqueue jobs list --batch {wait.batch}{on_shard}»"
-    command = f"signal {shlex.quote(wait.name)}" if wait.mailbox is None else f"post {shlex.quote(wait.mailbox)}"
-    return f"to send it, use «sqlqueue {command} VALUE{on_shard}»"
+    change_each(ids, partial(queue.run_now, skip_wait=skip_wait), "due now", partial(explain_unchanged, queue))
 
 
 @jobs.command("show")

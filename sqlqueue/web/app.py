@@ -26,8 +26,8 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from .._admin.job_filter import MAX_ID
 from .._admin.report_cache import Cache
-from .._admin.search import MAX_ID
 from .._database.connections.reporting import OutOfTime
 from .._queue import Queue
 from .._telemetry.logs import log, logged_shard

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
 
 from .._admin.failed_queries import cancelled_among
-from .._admin.search import MAX_ID, JobFilter
+from .._admin.job_filter import MAX_ID, JobFilter
 from .._database import in_groups
 from .._database.connections.reporting import OutOfTime
 from .._jobs.failure import Reason

@@ -12,8 +12,8 @@ import sqlalchemy as sa
 
 from .._admin.display import can_run_now, timeline
 from .._admin.failed_queries import group_failed
+from .._admin.job_filter import MAX_ID, JobFilter
 from .._admin.records import JobRecord, select_records
-from .._admin.search import MAX_ID, JobFilter
 from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
 from .._admin.stored_errors import describe_replay, find_stored_errors
 from .._database.schema import Tables

@@ -14,8 +14,8 @@ import sqlalchemy as sa
 from .._admin.batch_queries import list_batches
 from .._admin.failed_queries import count_failed, group_failed
 from .._admin.fair_keys import largest_backlogs
+from .._admin.job_filter import MAX_ID
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
-from .._admin.search import MAX_ID
 from .._admin.step_queries import untaken_signals
 from .._admin.workers import WorkerInfo
 from .._database import database_of

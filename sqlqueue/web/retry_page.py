@@ -10,8 +10,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from .._admin.changed_retries import RetryChanges
-from .._admin.display import describe_rewind
 from .._admin.records import JobRecord
+from .._admin.rewind_lines import describe_rewind
 from .._admin.typed_arguments import TypedText
 from .._arguments.encryption import PLACEHOLDERS
 from .._arguments.serialization import REST

@@ -9,8 +9,9 @@ from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
+from .._admin.job_filter import MAX_ID, JobFilter
 from .._admin.report_cache import Cache, unless_out_of_time
-from .._admin.search import MAX_ID, JobFilter, Search
+from .._admin.search import Search
 from .._admin.search_terms import check_search_text, parse_search
 from .._database.connections.reporting import reporting
 from .._database.schema import Tables

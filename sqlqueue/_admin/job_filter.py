@@ -1,0 +1,152 @@
+"""
+Which jobs a search, a list or a bulk action selects, and the SQL conditions for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database.connections.transactions import Run
+from .._database.schema import Tables
+from .._database.versions import require_v2, require_v3
+from .._driver.states import wait_mark, waits_for
+from .._jobs.failure import Reason
+from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
+from .._jobs.steps import Kind
+from .._jobs.stored_keys import stored_key
+from .._jobs.wording import type_name
+from ..errors import OptionError
+from .fair_keys import has_fair_key
+from .search_terms import Term, check_search_text, name_contains
+from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept
+
+__all__ = ["MAX_ID", "JobFilter"]
+
+MAX_ID = 2**63 - 1  # some drivers raise for a larger one
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobFilter:
+    """
+    Selects the jobs that match all given fields. The constructor validates the values.
+    """
+
+    state: str = "all"
+    queue: str | None = None
+    name: str | None = None
+    name_part: str | None = None
+    terms: tuple[Term, ...] = ()
+    batch: int | None = None
+    key: str | Key | None = None
+    since: datetime | None = None
+    """Compared with when a job ended, or with when it was pushed if it has not. So is `before`."""
+    before: datetime | None = None
+    after_id: int | None = None
+    before_id: int | None = None
+    reason: str | None = None
+    """Only failed jobs match this, `error` and `error_class`."""
+    error: str | None = None
+    error_class: str | None = None
+    fair_by: str | None = None
+    among: Collection[int] | None = None
+    suspended_in: Collection[Kind] | None = None
+    """Only queued jobs match this."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "state", check_state(self.state))
+        checks: dict[str, Any] = {"queue": check_queue_name, "name": check_job_name, "reason": _check_reason}
+        checks |= dict.fromkeys(("name_part", "error", "error_class"), check_search_text)
+        checks["fair_by"] = partial(check_text, wanted="a non-empty string")
+        checks |= dict.fromkeys(("since", "before"), _check_timestamp)
+        checks |= dict.fromkeys(("batch", "after_id", "before_id"), partial(check_integer, least=0, most=MAX_ID))
+        for name, check in checks.items():
+            if (value := getattr(self, name)) is not None:
+                check(value, name)
+        if isinstance(self.key, str) and self.name is None:
+            raise OptionError(
+                "key: a string key is scoped to one job, so give its name as well, or use Key(…) for a shared key"
+            )
+        if SURROGATE.search(str(self.key.text if isinstance(self.key, Key) else self.key)):
+            raise OptionError("key must be valid UTF-8")
+
+    def check_tables(self, read: Run, tables: Tables) -> None:
+        """
+        Check that the tables' version supports this filter.
+
+        Raises:
+            UnusableDatabase: the tables are too old for it.
+        """
+        if self.state in ("finished", *FINISHED):
+            read(lambda connection: require_v2(connection, tables, "keeping finished jobs"))
+        if self.fair_by is not None:
+            read(lambda connection: require_v3(connection, tables, "fair_by"))
+
+    def covers(self, tables: Tables, table: sa.Table) -> bool:
+        """
+        Whether this table can have matches.
+        """
+        if table is tables.failed:
+            return self.state in ("all", "failed")
+        states = QUEUED_FILTERS if table is tables.jobs else ("finished", *FINISHED)
+        return self.state in ("all", *states) and (self.reason, self.error, self.error_class) == (None, None, None)
+
+    def conditions(self, tables: Tables, table: sa.Table) -> list[sa.ColumnElement[bool]]:
+        """
+        The WHERE clause for a table that it covers. Rows still have to be confirmed against `terms`.
+        """
+        row = table.c
+        timestamp = next(row[name] for name in ("failed_at", "finished_at", "created_at") if name in row)
+        equal = {"queue": self.queue, "name": self.name, "batch_id": self.batch, "reason": self.reason}
+        where = [row[name] == value for name, value in equal.items() if value is not None]
+        if self.before is not None:
+            where.append(timestamp < self.before)
+        if self.before_id is not None:
+            where.append(row.id < self.before_id)
+        if self.since is not None:
+            where.append(timestamp >= self.since)
+        if self.after_id is not None:
+            where.append(row.id > self.after_id)
+        if self.name_part is not None:
+            where.append(name_contains(table, self.name_part))
+        if self.key is not None:
+            holder = sa.select(tables.keys.c.job_id).where(tables.keys.c.key == stored_key(self.key, self.name or ""))
+            where.append(row.id.in_(holder))
+        if self.fair_by is not None:
+            where.append(has_fair_key(table, self.fair_by))
+        where += self._error_conditions(table)
+        if self.among is not None:
+            where.append(row.id.in_(sorted(self.among)))
+        if self.suspended_in is not None:
+            where += [in_state(tables, "delayed"), waits_for(table).in_([*map(wait_mark, self.suspended_in)])]
+        if self.state in QUEUED_FILTERS:
+            where.append(in_state(tables, self.state))
+        if self.state in FINISHED:
+            where.append(row.state == self.state)
+        where += [term.condition(table) for term in self.terms]
+        return [*where, is_kept(tables)] if table is tables.finished else where
+
+    def _error_conditions(self, table: sa.Table) -> Iterator[sa.ColumnElement[bool]]:
+        if self.error is not None:
+            in_class = table.c.error_class.icontains(self.error, autoescape=True)
+            in_message = table.c.error_message.icontains(self.error, autoescape=True)
+            yield in_class | in_message
+        if self.error_class is not None:
+            yield table.c.error_class == (self.error_class or None)
+
+
+def _check_reason(reason: str, name: str) -> None:
+    if reason not in tuple(Reason):
+        raise OptionError(f"{name} must be one of {', '.join(Reason)}, got {reason!r:.50}")
+
+
+def _check_timestamp(moment: object, name: str) -> None:
+    if not isinstance(moment, datetime):
+        raise OptionError(f"{name} must be a datetime with a time zone, got {type_name(moment)}")
+    if moment.utcoffset() is None:
+        raise OptionError(f"{name} must have a time zone")
