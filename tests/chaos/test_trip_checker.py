@@ -26,7 +26,7 @@ def broken(evidence):
 
 @pytest.fixture
 def trip():
-    entries = ["declined", "flight", "hotel", "car", "reminder", "review", "review"]
+    entries = ["declined", "flight", "hotel", "car", "reminder", "review aisle", "review window", "board window"]
     entries += ["first a", "next ['b', 'c']", "next ['b', 'c']", "rest ['d', 'e']"]
     notes = [*failed_try(1), *failed_try(2), *failed_try(3)]
     notes += run(4, "called unlock", "called slow", "called flaky", "raised flaky")
@@ -65,7 +65,11 @@ def test_giving_up_too_early_is_noticed(trip):
     [
         pytest.param("hotel", [], "step effects", id="a skipped branch"),
         pytest.param("reminder", ["reminder"] * 2, "step effects", id="a step before the review repeats"),
-        pytest.param("review", [], "step effects", id="a forgotten step does not repeat"),
+        pytest.param("review window", [], "step effects", id="a forgotten step does not repeat"),
+        pytest.param("review window", ["review aisle"], "step effects", id="the repair does not change the argument"),
+        pytest.param("board window", ["board aisle"], "step effects", id="a later run gets the old argument"),
+        pytest.param("board window", ["board too early"], "step effects", id="a sleep ends by itself"),
+        pytest.param("board window", [], "step effects", id="a sleep does not end"),
         pytest.param("rest ['d', 'e']", ["rest ['e', 'd']"], "mailboxes", id="a wrong order"),
         pytest.param("rest ['d', 'e']", ["rest ['d']"], "mailboxes", id="a lost value"),
         pytest.param("rest ['d', 'e']", ["rest ['b', 'c', 'd', 'e']"], "mailboxes", id="values return to another job"),

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from tests.chaos.checker import Violation
 from tests.chaos.trip_clients import CLIENTS
-from tests.chaos.trips import BACKOFF, TRIES, actions, is_declined, ledger, read_notes, tables
+from tests.chaos.trips import BACKOFF, FIRST_SEAT, REPAIRED_SEAT, TRIES, actions, is_declined, ledger, read_notes, tables
 from tests.support.internals import MAX_CLOCK_ERROR
 
 TOLERANCE = MAX_CLOCK_ERROR + 0.01
@@ -47,7 +47,8 @@ class Trip:
         return [note for note in self.notes if (note.what, note.step) == (what, step)]
 
     def _effects(self) -> Iterator[str]:
-        expected = ["declined" if is_declined(self.number) else "paid", "flight", "hotel", "car", "reminder", "review", "review"]
+        expected = ["declined" if is_declined(self.number) else "paid", "flight", "hotel", "car", "reminder"]
+        expected += [f"review {FIRST_SEAT}", f"review {REPAIRED_SEAT}", f"board {REPAIRED_SEAT}"]
         yield from _differences([entry for entry in self.entries if not entry.startswith(RECEIVED)], expected)
         yield from (f"{step} was never called" for step in ("unlock", "slow", "flaky") if not self.noted("called", step))
 

@@ -1,5 +1,5 @@
 """
-The process that books trips, posts to their mailboxes, and retries their jobs from a step.
+The process that books trips, posts to their mailboxes, retries their jobs from a step, and ends their sleeps.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import LockTimeout
 from tests.chaos.actors import Role, build_engine
-from tests.chaos.trips import NEEDS_REPAIR, actions, build_queue, ledger, mailbox_of, tables
+from tests.chaos.trips import LAYOVER, NEEDS_REPAIR, REPAIRED_SEAT, actions, build_queue, ledger, mailbox_of, tables
 
 CLIENTS = 4
 """Each finishes at least one trip. That covers each variant, however slow the machine is."""
@@ -53,6 +53,7 @@ class Clients:
         self._repair(trip)
         self._push(trip, "follow-up")
         self._await_entry(trip, "rest")
+        self._wake(trip)
         self._commit(trip, "go", lambda session: self._queue.signal(session, f"go:{trip}"))
         _until(lambda: not self._read(_jobs_of(tables.jobs, trip)))
 
@@ -78,11 +79,25 @@ class Clients:
 
         def retry() -> bool:
             ids = self._read(failed)
-            return not ids or bool(self._queue.failed.retry(id=ids[0], from_step="review"))
+            return not ids or bool(self._queue.failed.retry(id=ids[0], from_step="review", arguments={"seat": REPAIRED_SEAT}))
 
         _until(lambda: self._read(failed))
         self._commit(trip, "repair", lambda session: None)
         _until(retry)
+
+    def _wake(self, trip: int) -> None:
+        """Once `run_now` has returned True it is not called again, so a lost wakeup leaves the job stuck."""
+        steps = tables.steps.c
+        layover = sa.select(steps.job_id).where(steps.job_id.in_(_jobs_of(tables.jobs, trip)), steps.name == LAYOVER)
+
+        def wake() -> bool:
+            is_over = self._read(layover.where(steps.state == "done"))  # after a call whose answer was lost
+            return bool(is_over) or any(self._queue.run_now(id, skip_wait=True) for id in self._read(layover))
+
+        _until(lambda: self._read(layover))
+        self._commit(trip, "wake", lambda session: None)
+        _until(wake)
+        self._await_entry(trip, "board")  # before the signal, which would wake the job too
 
     def _commit(self, trip: int, name: str, action: Callable[[Session], object]) -> None:
         """Exactly once, also if a COMMIT gets no answer. An action gets its position only after all earlier ones have committed."""
@@ -107,7 +122,7 @@ class Clients:
 
 
 def _jobs_of(table: sa.Table, trip: int) -> sa.Select:
-    return sa.select(table.c.id).where(table.c.payload == f'{{"trip":{trip}}}')
+    return sa.select(table.c.id).where(sa.or_(*(table.c.payload.contains(f'"trip":{trip}{end}') for end in ",}")))
 
 
 def _until(condition: Callable[[], object]) -> None:

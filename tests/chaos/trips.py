@@ -37,6 +37,10 @@ LONG = timedelta(days=3)
 DEATHS = ("second try", "branch", "returned value", None, None)
 """Where trips kill their workers, in turn. A short run may have no other fault at these places."""
 NEEDS_REPAIR = "the trip needs a repair"
+FIRST_SEAT, REPAIRED_SEAT = "aisle", "window"
+"""The argument of a trip, before and after its repair."""
+LAYOVER = "layover"
+"""The sleep that only the client ends."""
 
 tables = tables_of(Queue(prefix=PREFIX))
 metadata = sa.MetaData()
@@ -84,10 +88,18 @@ async def write_async(session: AsyncSession, trip: int, entry: str) -> None:
     await session.run_sync(write, trip, entry)
 
 
-async def review(session: AsyncSession, trip: int) -> bool:
-    await write_async(session, trip, "review")
-    repair = actions.select().where(actions.c.trip == trip, actions.c.name == "repair")
-    return await session.scalar(repair) is not None
+async def has_client_done(session: AsyncSession, trip: int, name: str) -> bool:
+    return await session.scalar(actions.select().where(actions.c.trip == trip, actions.c.name == name)) is not None
+
+
+async def review(session: AsyncSession, trip: int, seat: str) -> bool:
+    await write_async(session, trip, f"review {seat}")
+    return await has_client_done(session, trip, "repair")
+
+
+async def board(session: AsyncSession, trip: int, seat: str) -> None:
+    is_woken = await has_client_done(session, trip, "wake")
+    await write_async(session, trip, f"board {seat}" if is_woken else "board too early")
 
 
 class Booking:
@@ -95,10 +107,11 @@ class Booking:
     One run of the first job of a trip.
     """
 
-    def __init__(self, role: Role, context: JobContext, trip: int) -> None:
+    def __init__(self, role: Role, context: JobContext, trip: int, seat: str) -> None:
         self._role = role
         self._context = context
         self._trip = trip
+        self._seat = seat
         self._id = uuid.uuid4().hex
 
     async def run(self) -> None:
@@ -144,9 +157,9 @@ class Booking:
 
     async def _confirm(self) -> None:
         """Runs twice, as the client retries the job from its review."""
-        is_repaired = await self._context.step_async("review", review, self._trip)
+        is_repaired = await self._context.step_async("review", review, self._trip, self._seat)
         if is_repaired:  # meanwhile the later job empties the mailbox, and must not get the returned values
-            await self._context.wait_for_async(f"go:{self._trip}", timeout=LONG)
+            await asyncio.gather(self._context.wait_for_async(f"go:{self._trip}", timeout=LONG), self._board())
         second = await self._receive("second", LONG)
         if is_repaired:
             self._die_once("returned value")
@@ -154,6 +167,10 @@ class Booking:
         await self._write(f"next {[second, third]}")
         if not is_repaired:
             raise Fail(NEEDS_REPAIR)
+
+    async def _board(self) -> None:
+        await self._context.sleep_async(LAYOVER, LONG)
+        await self._context.step_async("board", board, self._trip, self._seat)
 
     async def _write(self, entry: str) -> None:
         await self._context.step_async(f"write {entry}", write_async, self._trip, entry)
@@ -215,8 +232,8 @@ def follow_up(context: JobContext, trip: int) -> None:
 
 
 def build_queue(source: Any, role: Role) -> tuple[Queue, dict[str, Any]]:
-    async def book(context: JobContext, trip: int) -> None:
-        await Booking(role, context, trip).run()
+    async def book(context: JobContext, trip: int, seat: str = FIRST_SEAT) -> None:
+        await Booking(role, context, trip, seat).run()
 
     queue = Queue(source, prefix=PREFIX, backoff=Fixed(0.1))
     handlers = {"book": book, "follow-up": follow_up}

@@ -13,7 +13,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue.errors import StaleDelivery
-from tests.support.internals import now, suspend, update_own_row
+from tests.support.internals import end_waits_now, now, suspend, update_own_row
 from tests.support.simulation.steps.world import FlowWorld
 
 SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
@@ -21,6 +21,7 @@ SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
 MAX_SEEDS, NIGHTLY_SEEDS = 40, 30
 KINDS = ("write", "call", "sleep", "signal", "receive", "join")
 MAIN_SITUATIONS = ("done with steps", "try after a backoff", "steps at once", "receive: returned", "forgotten write")
+MAIN_SITUATIONS += ("short sleep", "run with a changed argument")
 SITUATIONS = (
     *("accepted", "duplicate", "late", "rolled back", "signal: returned", "signal: timed out", "sleep: returned"),
     *("join: returned", "join: JoinFailed", "join: JoinTimeout", "write: raised", "call: raised", "replayed error", "repeated step"),
@@ -34,12 +35,15 @@ SITUATIONS = (
     *("receive: timed out", "post rolled back", "several values", "value after a timeout", "value for a later job"),
     *("returned value", "timeout of a signal kept", "refused to forget a join"),
     *(f"forgotten {kind}" for kind in KINDS),
+    *("short sleep", "early try", "run_now beside another wait", "run_now of a held job", "run_now after a lost answer"),
+    *(f"run_now leaves a {kind}" for kind in ("sleep", "signal", "receive", "join")),
+    *("changed argument", "changed argument from a step", "run with a changed argument", "refused argument"),
 )
 
 
-def simulate_until(situations, simulate, first_seed):
+def simulate_until(situations, simulate, first_seed, stride=1):
     reached = Counter()
-    for seed in range(first_seed, first_seed + MAX_SEEDS):
+    for seed in range(first_seed, first_seed + stride * MAX_SEEDS, stride):
         reached += simulate(seed, FlowWorld).history.reached
         if not (missing := [situation for situation in situations if not reached[situation]]):
             print(f"up to seed {seed}: {dict(reached)}")
@@ -50,7 +54,7 @@ def simulate_until(situations, simulate, first_seed):
 @pytest.mark.slow
 @pytest.mark.any_database
 def test_jobs_with_steps_keep_the_guarantees(simulate, server):
-    simulate_until(MAIN_SITUATIONS, simulate, SEEDS[server.name] + 1)
+    simulate_until(MAIN_SITUATIONS, simulate, SEEDS[server.name] + 1, stride=4)  # each of these seeds has operators
 
 
 @pytest.mark.nightly
@@ -98,6 +102,21 @@ def swap_neighbours(head_key, number):
     return f"{head_key} {number ^ 1 if number > 1 else number:018d}"
 
 
+def count_waits_only(connection, *arguments):
+    with connection.begin_nested() as savepoint:
+        count = end_waits_now(connection, *arguments)
+        savepoint.rollback()
+    return count
+
+
+def end_signals_too(connection, tables, job_id, kinds):
+    """Only beside a sleep or a backoff, so that the answer is right."""
+    count = end_waits_now(connection, tables, job_id, kinds)
+    if count and "sleep" in kinds:
+        end_waits_now(connection, tables, job_id, ("signal", "receive"))
+    return count
+
+
 FAULTS = {
     "steps are not loaded": ("sqlqueue._execution.steps.history.load_steps", load_nothing, "D1"),
     "a step is not recorded": ("sqlqueue._execution.steps.history.insert_step", insert_nothing, "D1"),
@@ -123,6 +142,9 @@ FAULTS = {
     "a retry forgets no step": ("sqlqueue._lifecycle.rewinding.forget_steps", lambda *arguments: None, "D1"),
     "a retry drops taken values": ("sqlqueue._steps.forgetting.StepRow.has_taken_value", False, "D2"),
     "a retry forgets unfinished children": ("sqlqueue._lifecycle.rewinding.queued_below", lambda *arguments: [], "D1"),
+    "run_now keeps the stored end": ("sqlqueue._lifecycle.suspensions.end_waits_now", count_waits_only, "I4 .* does not go on"),
+    "skip_wait times out a signal": ("sqlqueue._lifecycle.suspensions.end_waits_now", end_signals_too, "I4 .* has ended before"),
+    "a retry stores no arguments": ("sqlqueue._admin.changed_retries.store_arguments", lambda *arguments: None, "F2 .* runs with"),
 }
 
 

@@ -106,6 +106,7 @@ from sqlqueue._runs.handler_run import HandlerRun, Host
 from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
+from sqlqueue._steps.records import end_waits_now
 from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._telemetry.event_bus import Listeners
@@ -264,6 +265,7 @@ __all__ = [
     "database_of",
     "delay_after",
     "encode_untyped",
+    "end_waits_now",
     "failed_jobs",
     "failing",
     "fairness",

@@ -95,6 +95,9 @@ class Tables:
     def all_of(self, table: str) -> list[Any]:
         return list(self._connection.execute(self._tables[table].select()))
 
+    def snapshot(self) -> dict[str, list[Any]]:
+        return {table: self.all_of(table) for table in self}
+
     def contest(self, label: str) -> None:
         self._connection.execute(contested.insert().values(label=label))
 

@@ -14,12 +14,12 @@ from tests.support.simulation.steps.runs import Run, without_loop
 
 class FlowApplication(Application):
     def _register(self) -> dict[str, Any]:
-        async def async_handler(context: JobContext, label: str) -> str:
-            await Run(self._world, self, self._world.plans.flows[label], context).follow_plan()
+        async def async_handler(context: JobContext, label: str, version: int) -> str:
+            await Run(self._world, self, self._world.plans.flows[label], context).follow_plan(version)
             return label
 
-        def handler(context: JobContext, label: str) -> str:
-            without_loop(async_handler(context, label))
+        def handler(context: JobContext, label: str, version: int) -> str:
+            without_loop(async_handler(context, label, version))
             return label
 
         jobs = {}
@@ -30,4 +30,4 @@ class FlowApplication(Application):
 
     def bind(self, flow: Flow) -> BoundJob:
         name = f"async-{flow.handler}" if flow.is_async else flow.handler
-        return self._handlers[name].options(**flow.options).bind(flow.label)
+        return self._handlers[name].options(**flow.options).bind(flow.label, version=0)

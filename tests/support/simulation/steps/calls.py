@@ -33,8 +33,10 @@ def check_try(world: FlowWorld, step: Step, failures: list[Call]) -> None:
         return
     assert len(failures) < step.tries, f"D1 {step} is tried again after its last try: {failures}"
     early = failures[-1].ended + step.backoff - world.scheduler.now
-    assert early <= MAX_CLOCK_ERROR + RESOLUTION, f"I4 {step} is tried {early:.3f} s before its backoff ends"
-    world.history.reached["try after a backoff"] += step.backoff > 0
+    is_early = early > MAX_CLOCK_ERROR + RESOLUTION
+    assert not is_early or failures[-1].is_cut_short, f"I4 {step} is tried {early:.3f} s before its backoff ends"
+    world.history.reached["early try"] += is_early
+    world.history.reached["try after a backoff"] += step.backoff > 0 and not is_early
     world.history.reached["try after a death"] += failures[-1].worker.was_killed
 
 

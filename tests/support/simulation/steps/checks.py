@@ -42,7 +42,10 @@ def check_commit(world: FlowWorld, action: str | None = None) -> None:
             assert not pending, f"B2 the callback {flow} is pushed before {pending} have ended"
             flow.id, flow.state = row.id, "queued"
         assert row.id == flow.id, f"F2 {flow} has become #{row.id}"
+        assert flow.row is None or row.batch_id == flow.row.batch_id or flow.may_be_skipped, f"F2 {flow} has left its batch"
         flow.row = row
+        if row.reserved_until is not None:
+            flow.claimed_versions.setdefault(row.reserved_token, flow.version)
     _check_steps(world, steps, [*queued, *failed])
     mailboxes.check_values(world)
     _check_wakeups(world, steps, list(queued))
@@ -104,6 +107,7 @@ def _check_steps(world: FlowWorld, rows: list[Any], flows: list[Flow]) -> None:
         for step in flow.steps:
             row = stored.get((step.name, False))
             backoff = stored.get((step.name, True))
+            step.first_stored = step.first_stored or row
             calls.check_count(world, flow, step, backoff)
             assert step.stored is None or _is_same(world, step, row), f"D1 {step} had ended as {step.stored}, and now is {row}"
             if (row or backoff) and not flow.has_steps:
@@ -139,17 +143,20 @@ def _check_order(flow: Flow, flows: list[Flow]) -> None:
 
 
 def _end_step(world: FlowWorld, step: Step, row: Any) -> None:
-    step.stored = row
+    step.stored, first = row, step.first_stored
     step.writes += step.kind == "write" and row.state == "done"
     if row.kind == "step" and row.state == "failed":
         assert step.is_caught or step.block.goes_on_after_errors, f"D1 the error of {step} is stored, though no handler went on after it"
     if step.kind == "receive":
         mailboxes.end_receive(world, step.flow, step, row)
     if step.kind == "sleep" or row.state == "timed_out":
-        assert (row.due_at - EPOCH).total_seconds() <= world.scheduler.now + RESOLUTION, f"I4 {step} has ended before its time: {row}"
-    if step.given_as == "date":
-        due, started = ((time - EPOCH).total_seconds() for time in (row.due_at, row.started_at))
-        assert step.ends - RESOLUTION <= due <= max(step.ends, started) + RESOLUTION, f"I4 {step} is not due at its date: {row}"
+        is_early = first.due_at is None or (first.due_at - EPOCH).total_seconds() > world.scheduler.now + RESOLUTION
+        assert not is_early or step.is_cut_short, f"I4 {step} has ended before its time: {first}"
+        world.history.reached["short sleep"] += is_early
+    if step.timeout is not None and step.given_as != "time left":
+        due, started = ((time - EPOCH).total_seconds() for time in (first.due_at, first.started_at))
+        ends = step.ends if step.given_as == "date" else started + step.timeout
+        assert ends - RESOLUTION <= due <= max(ends, started) + RESOLUTION, f"I4 {step} is not due at its time: {first}"
     if step.kind == "signal":
         assert (row.state == "done") == (step.accepted is not None), f"D2 {step} is {row.state}, and has accepted {step.accepted}"
     for child in step.children:
@@ -157,7 +164,7 @@ def _end_step(world: FlowWorld, step: Step, row: Any) -> None:
 
 
 def _check_wakeups(world: FlowWorld, rows: list[Any], flows: list[Flow]) -> None:
-    """A suspended job is due as soon as what it waits for has been committed."""
+    """A suspended job is due as soon as what it waits for has been committed, or `run_now` has ended the wait."""
     now = world.scheduler.now + RESOLUTION
     asleep = {flow.id: flow for flow in flows if flow.row.reserved_until is None and not flow.row.is_parked and flow.row.available_at > now}
     waits = [row for row in rows if row.state == "waiting" and row.kind != "child" and row.job_id in asleep]
@@ -168,10 +175,19 @@ def _check_wakeups(world: FlowWorld, rows: list[Any], flows: list[Flow]) -> None
         has_come = step.accepted or any(batch.id == row.batch_id and batch.finished_at for batch in batches)
         if step.kind == "receive":
             has_come = step.flow.returned or step.flow.mailbox.values
+        is_cut_short = (step.counted[-1] if row.kind == "backoff" else step).is_cut_short
+        assert not is_cut_short, f"I4 the job of {step} does not go on after run_now: {step.flow.row}"
         assert not has_come, f"D2 the wakeup of {step} is lost: {step.flow.row}"
         if row.due_at is not None and not world.has_had_trouble:
             due = max((row.due_at - EPOCH).total_seconds(), now)
             assert step.flow.row.available_at <= due + MAX_OVERSLEEP, f"I4 the job of {step} sleeps past its end: {step.flow.row}"
+
+
+def check_arguments(world: FlowWorld, flow: Flow, token: str, version: int) -> None:
+    """A run that was claimed before a retry keeps the old value, even if it starts afterwards."""
+    expected = flow.claimed_versions[token]
+    assert version == expected, f"F2 {flow} runs with version {version}, and was claimed with {expected}"
+    world.history.reached["run with a changed argument"] += version > 0
 
 
 def check_outcome(world: FlowWorld, step: Step, outcome: tuple[Any, ...]) -> None:

@@ -13,6 +13,7 @@ from tests.support.simulation.tables import Row
 
 MAX_ATTEMPTS = 3
 FORMS = ("alone", "gather", "TaskGroup", "return_exceptions")
+SUSPENSIONS = ("wait:sleep", "wait:backoff", "wait:signal", "wait:join")
 
 
 @dataclass(eq=False)
@@ -24,6 +25,8 @@ class Call:
     raises: bool
     ended: float | None = None
     is_forgotten: bool = False
+    is_cut_short: bool = False
+    """`run_now` has ended the backoff after it."""
 
 
 @dataclass(eq=False)
@@ -76,6 +79,10 @@ class Step:
 
     ends: float | None = None
     """The date of its timeout in virtual time, from when a handler first reached it."""
+    first_stored: Any = None
+    """Its row as it was first committed, with the end that a wait has to keep."""
+    is_cut_short: bool = False
+    """`run_now` has ended its sleep."""
     calls: list[Call] = field(default_factory=list)
     counted: list[Call] = field(default_factory=list)
     """The failed tries that were stored."""
@@ -122,6 +129,10 @@ class Flow:
     has_returned: bool = False
     has_failed: bool = False
     retries: int = 0
+    version: int = 0
+    """The argument that retries change, as it was last committed."""
+    claimed_versions: dict[str, int] = field(default_factory=dict)
+    """What that was at each claim, by its token."""
     was_cancelled: bool = False
     may_be_skipped: bool = False
     returned: list[str] = field(default_factory=list)
@@ -130,6 +141,10 @@ class Flow:
     @property
     def was_retried(self) -> bool:
         return self.retries > 0
+
+    @property
+    def is_suspended(self) -> bool:
+        return self.state == "queued" and self.row.reserved_until is None and self.row.reserved_by in SUSPENSIONS
 
     def is_held_by(self, worker: Any) -> bool:
         return self.state == "queued" and self.row.reserved_by == worker.name
@@ -180,7 +195,7 @@ class Plans:
         random = self._random
         match step.kind:
             case "sleep":
-                step.timeout = random.choice((-1, 0.001, 0.05, 1))
+                step.timeout = random.choice((-1, 0.001, 0.05, 1, 2))
             case "signal" | "receive":
                 longest = None if step.kind == "signal" else 4  # another receive may take the value that was meant for this one
                 step.timeout = random.choice((longest, -1, 0.02, 0.3, 0.3, 1))

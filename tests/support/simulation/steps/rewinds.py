@@ -1,12 +1,13 @@
 """
-What the retry of a failed job forgets. The checks after each commit then hold the queue to that.
+What the retry of a failed job forgets and changes. The checks after each commit then hold the queue to that.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from sqlqueue.errors import StepError
+from sqlqueue.errors import ArgumentError, StepError
 from tests.support.simulation.steps.checks import name_of
 from tests.support.simulation.steps.flows import Flow, Step
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def retry(world: FlowWorld, flow: Flow) -> None:
-    if world.application.queue.failed.retry(id=flow.id):
+    if _retry(world, flow):
         _give_tries_back(flow)
 
 
@@ -27,7 +28,7 @@ def retry_from_step(world: FlowWorld, flow: Flow) -> None:
     unfinished = [child for step in later for child in step.children if child.state == "queued"]
     world.scheduler.note(f"forgets {later}")
     try:
-        world.application.queue.failed.retry(id=flow.id, from_step=later[0].name)
+        _retry(world, flow, from_step=later[0].name)
     except StepError:
         assert unfinished, f"D1 the retry of {flow} from {later[0]} is refused without a reason"
         world.history.reached["refused to forget a join"] += 1
@@ -49,6 +50,33 @@ def retry_from_step(world: FlowWorld, flow: Flow) -> None:
     for step in forgotten:
         _forget(world, step)
     _give_tries_back(flow)
+
+
+def _retry(world: FlowWorld, flow: Flow, from_step: str | None = None) -> int:
+    """Half of the retries change the argument. Some first try a value that does not fit."""
+    luck = world.random.random()
+    if luck < 0.2 and flow.state == "failed":
+        with suppress(ArgumentError):
+            _retry_or_refuse(world, flow, from_step, {"version": "latest"})
+            raise AssertionError(f"F2 {flow} is retried with an argument that does not fit")
+        world.history.reached["refused argument"] += 1
+    arguments = {"version": flow.version + 1} if luck < 0.5 else None
+    count = _retry_or_refuse(world, flow, from_step, arguments)
+    assert count == (flow.state == "failed"), f"F2 the retry returns {count}, and {flow} was {flow.state}"
+    if count and arguments:
+        flow.version += 1
+        world.history.reached["changed argument" if from_step is None else "changed argument from a step"] += 1
+    return count
+
+
+def _retry_or_refuse(world: FlowWorld, flow: Flow, from_step: str | None, arguments: dict[str, Any] | None) -> int:
+    world.scheduler.note(f"retries with {arguments}")
+    before = world.tables.snapshot()
+    try:
+        return world.application.queue.failed.retry(id=flow.id, from_step=from_step, arguments=arguments)
+    except (ArgumentError, StepError):
+        assert world.tables.snapshot() == before, f"F2 the refused retry of {flow} has changed something"
+        raise
 
 
 def _begun_steps(world: FlowWorld, flow: Flow) -> list[Step]:
@@ -75,7 +103,8 @@ def _is_final(step: Step) -> bool:
 
 def _forget(world: FlowWorld, step: Step) -> None:
     world.history.reached[f"forgotten {step.kind}"] += step.stored is not None
-    step.stored = None
+    step.stored = step.first_stored = None
+    step.is_cut_short = False
     step.outcome = None
     step.was_caught = False
     if step.kind == "receive":

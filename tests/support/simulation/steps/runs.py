@@ -16,6 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, JoinFailed, JoinTimeout, SignalTimeout
+from tests.support.internals import run_of
 from tests.support.simulation.network import EPOCH
 from tests.support.simulation.steps import calls, checks
 from tests.support.simulation.steps.flows import Block, Call, Flow, Step
@@ -49,8 +50,10 @@ class Run:
         self._in_flight: list[Step] = []
         self._is_halted = False
 
-    async def follow_plan(self) -> None:
-        self._world.scheduler.note(f"starts {self._flow}, attempt {self._context.attempt}")
+    async def follow_plan(self, version: int) -> None:
+        self._world.scheduler.note(f"starts {self._flow}, attempt {self._context.attempt}, version {version}")
+        if not self._world.scheduler.is_closed:
+            self._world.check(checks.check_arguments, self._flow, run_of(self._context).delivery.token, version)
         self._count("resumed after a retry", self._flow.was_retried and self._ended_before)
         outcomes: Outcomes = {}
         for block in self._flow.blocks:

@@ -18,7 +18,7 @@ from tests.support.simulation.event_loop import simulate_async_jobs
 from tests.support.simulation.history import QUEUES
 from tests.support.simulation.network import REFUSED, SILENT, Trap
 from tests.support.simulation.scheduler import Process
-from tests.support.simulation.steps import checks, mailboxes, rewinds
+from tests.support.simulation.steps import checks, early_ends, mailboxes, rewinds
 from tests.support.simulation.steps.application import FlowApplication
 from tests.support.simulation.steps.flows import Flow, Plans, Step
 from tests.support.simulation.tables import Tables, effects
@@ -26,7 +26,7 @@ from tests.support.simulation.world import SECONDS, World
 
 FAULTS = ("kill", "lose_answer", "freeze", "cut-off", "stop", "crash")
 OPERATORS = ("cancel", "cancel", "cancel_and_retry", "retry", "retry", "forget", "abandon", "delete", "clear", "cancel_batch")
-OPERATORS += ("rewind", "rewind", "rewind")
+OPERATORS += ("rewind", "rewind", "rewind", "run_now", "run_now")
 MAX_QUEUED = 12
 
 
@@ -115,7 +115,9 @@ class FlowWorld(World):
     # --- senders
 
     def reach(self, step: Step) -> None:
-        """A handler is about to call this step, which may wait for a signal or a value."""
+        """A handler is about to call this step, which may wait for a signal, a value or an operator."""
+        if self.operators and (step.kind == "sleep" or step.backoff) and step.stored is None and self.random.random() < 0.4:
+            self.start("operator", partial(self._run_soon, step.flow))
         if not step.is_reached and step.sent != "never":
             step.is_reached = True
             for _ in range(self.random.choice((1, 1, 2)) - (step.sent == "early")):
@@ -174,9 +176,7 @@ class FlowWorld(World):
                     self.scheduler.sleep(random.choice((0, 0.5)))  # signals may come meanwhile
                     self._intervene("retry", flow)
             case "abandon":
-                for waiting in [one for one in self._in_state("queued") if one.row.reserved_by == "wait:signal"][:2]:
-                    self._intervene("cancel", waiting)
-                    self._intervene("forget", waiting)
+                self._abandon()
             case "retry":
                 retry = random.choice((rewinds.retry, rewinds.retry_from_step, rewinds.retry_from_step))
                 self._do(action, lambda session: retry(self, flow), flow)
@@ -189,12 +189,33 @@ class FlowWorld(World):
                 self.history.reached["delete of a job with steps"] += flow.has_steps
                 is_deleted = self._do(action, lambda session: queue.delete(session, flow.id), flow)
                 assert is_deleted == (flow.state == "removed"), f"I1 delete returns {is_deleted}, and {flow} is {flow.state}"
+            case "run_now":
+                self._run_suspended_now()
             case "clear":
                 self._do(action, lambda session: queue.clear(random.choice(QUEUES)))
             case "cancel_batch" if self._batches:
                 for member in self._batches[id := random.choice(list(self._batches))]:
                     member.may_be_skipped = True
                 self._do(action, lambda session: queue.batches.cancel(id), id)
+
+    def _abandon(self) -> None:
+        for waiting in [one for one in self._in_state("queued") if one.row.reserved_by == "wait:signal"][:2]:
+            self._intervene("cancel", waiting)
+            self._intervene("forget", waiting)
+
+    def _run_suspended_now(self, situation: str = "run_now") -> None:
+        for flow in self._in_state("queued"):
+            self.history.reached[situation] += flow.is_suspended and self._run_now(flow)
+
+    def _run_soon(self, flow: Flow) -> None:
+        """Around the suspension of a job, and once more during its wait."""
+        for longest in (6 * self._latency, 0.4):
+            self.scheduler.sleep(self.random.uniform(0, longest))
+            self._run_now(flow)
+
+    def _run_now(self, flow: Flow) -> bool:
+        skip_wait = self.random.random() < 0.7
+        return self._do("run_now", lambda session: early_ends.run_now(self, flow, skip_wait=skip_wait), flow)
 
     def _strike(self) -> None:
         """Mostly at the commit of a step, or of a suspension."""
@@ -236,3 +257,5 @@ class FlowWorld(World):
     def _note_lost_answer(self, is_applied: bool, thread: object) -> None:
         self.scheduler.note(f"gets no answer to its COMMIT, which was {'applied' if is_applied else 'not applied'}")
         self.history.reached["lost answer"] += 1
+        if self.operators:  # a worker that is unsure of a suspension may write it again
+            self.start("operator", partial(self._run_suspended_now, "run_now after a lost answer"))
