@@ -47,7 +47,9 @@ def parse_value(text: str, name: str, *, quote: Callable[[str], str] | None = st
         return text
     if quote is None or len(text) > MAX_QUOTED:
         raise OptionError(f"{name} is nearly JSON{syntax_error(text)}. Correct it, or write a string in double quotes")
-    as_string = f"{quote(json.dumps(text, ensure_ascii=False))} for the string"
+    # In a string with a bare backslash or an inner quote, the outer quotes are not part of the value.
+    content = text[1:-1] if len(text) > 1 and text[0] == text[-1] == '"' else text
+    as_string = f"{quote(json.dumps(content, ensure_ascii=False))} for the string"
     if (meant := _meant(text)) is None:
         raise OptionError(f"{name} is nearly JSON{syntax_error(text)}. Correct it, or write {as_string}")
     raise OptionError(f"{name} is nearly JSON: write {quote(meant)} for the JSON value, or {as_string}")

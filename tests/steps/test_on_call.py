@@ -244,6 +244,7 @@ def test_only_the_sleeps_that_a_job_is_in_are_skipped(shop):
         (".5", "write 0.5 for"),
         ("1,5", """Correct it, or write '"1,5"' for the string"""),
         ("{approved: false}", "double quotes at line 1, column 2. Correct it, or write"),
+        (r'"C:\Users"', r"""or write '"C:\\Users"' for the string"""),
         ("[NaN]", "Correct it, or write"),
         ("[1, 2", "at line 1, column 6"),
         ("[" * 100_000, "Correct it, or write a string in double quotes"),
