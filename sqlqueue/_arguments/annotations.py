@@ -46,10 +46,15 @@ def parts_of(annotation: Any, seen: list[Any]) -> Iterator[Any]:
         parts.append(annotation.__supertype__)
     elif isinstance(fields := getattr(annotation, "model_fields", None), dict):
         parts += [part for field in fields.values() for part in (field.annotation, *field.metadata)]
-    elif isinstance(annotation, type) and (dataclasses.is_dataclass(annotation) or is_typed_dict(annotation)):
+    elif isinstance(annotation, type) and _has_annotated_fields(annotation):
         parts += typing.get_type_hints(annotation, include_extras=True).values()
     for part in parts:
         yield from parts_of(part, seen)
+
+
+def _has_annotated_fields(kind: type) -> bool:
+    is_named_tuple = issubclass(kind, tuple) and hasattr(kind, "_fields")
+    return is_named_tuple or dataclasses.is_dataclass(kind) or is_typed_dict(kind)
 
 
 def is_row(kind: Any) -> bool:

@@ -56,9 +56,9 @@ class Sensitive:
     """
     Marks an argument that must not appear in recorded errors: ``token: Annotated[str, Sensitive]``.
 
-    It may also annotate a field of a dataclass or pydantic model. When a job with such an argument fails, the error's
-    class and stack frames are recorded, but not its message. A queue with `encryption_keys` stores the argument
-    encrypted.
+    It may also annotate a field of a dataclass, a named tuple, a TypedDict or a pydantic model. When a job with such an
+    argument fails, the error's class and stack frames are recorded, but not its message. A queue with `encryption_keys`
+    stores the argument encrypted.
     """
 
     __slots__ = ()

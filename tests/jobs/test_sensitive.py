@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import pydantic
 import pytest
@@ -23,6 +23,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import ArgumentError, Fail, Fixed, Job, JobContext, Queue, Sensitive, StaleDelivery
 from sqlqueue.cli import main
 from sqlqueue.events import Event, JobFailed, JobRetrying
+from tests.support.encryption import dump, key
 from tests.support.internals import Signature, registry_of
 from tests.support.servers import Database
 from tests.support.workers import failures, jobs, make_due, work_off
@@ -385,3 +386,30 @@ def test_a_job_without_sensitive_arguments_shows_what_it_raises(queue: Queue, ob
         plain.push(session, "text")
     work_off(queue)
     assert failures(observer, queue)[0]["error_message"] == "plain text"
+
+
+class Login(NamedTuple):
+    user: str
+    token: Annotated[str, Sensitive]
+
+
+class AdminLogin(Login):
+    pass
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [(Login, Login("ann", "hunter2")), (AdminLogin, AdminLogin("ann", "hunter2")), (list[Login], [Login("ann", "hunter2")])],
+)
+def test_a_mark_on_the_field_of_a_named_tuple_counts(queue, engine, observer, caplog, annotation, value):
+    def log_in(login):
+        raise ValueError(login)
+
+    log_in.__annotations__ = {"login": annotation}
+    with Queue(engine, encryption_keys=[key(1)]) as shop:
+        id = shop.job(name="log_in", max_attempts=1)(log_in).enqueue_now(value).id
+        shop.drain()
+        assert (shop.arguments(id), shop.failed.get(id).error_class) == ({"login": "(sensitive)"}, "ValueError")
+    with observer.connect() as connection:
+        assert "hunter2" not in dump(connection, queue) + caplog.text
