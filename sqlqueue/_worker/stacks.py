@@ -25,9 +25,12 @@ class Frame(NamedTuple):
     module: str | None = None
 
 
-def handler_stacks(dump: str) -> list[list[Frame]]:
+def handler_stacks(dump: str, *, or_all_threads: bool = True) -> list[list[Frame]]:
     """
-    The frames of each running handler, the innermost first. If none is running, those of every thread.
+    The frames of each running handler, the innermost first.
+
+    Args:
+        or_all_threads: if the dump has no handler, return the frames of every thread.
     """
     threads = [
         [Frame(file, int(line), function) for file, line, function in FRAME.findall(part)]
@@ -38,7 +41,7 @@ def handler_stacks(dump: str) -> list[list[Frame]]:
         for frames in threads
         if any(frame.file in RUNNERS for frame in frames)
     ]
-    return list(filter(None, handlers)) or list(filter(None, threads))
+    return list(filter(None, handlers)) or list(filter(None, threads if or_all_threads else ()))
 
 
 def summarize(dump: str) -> str:

@@ -19,7 +19,7 @@ from sqlqueue.events import JobProgressed
 from sqlqueue.testing import Clock
 from tests.support.apps import host_app as app
 from tests.support.hosts import Host, await_death, is_alive
-from tests.support.internals import tables_of
+from tests.support.internals import ChildProcess, tables_of
 from tests.support.workers import change, ends, eventually, push, work_off_in_threads, working
 
 pytestmark = pytest.mark.slow
@@ -50,6 +50,16 @@ def test_a_runaway_regex_is_one_failed_job_and_harms_nothing_else(host: Host) ->
     assert [worker.process.poll() for worker in workers] == [None] * 3
     assert [worker.stop() for worker in workers] == [0] * 3
     assert (len(host.notes("mail")), host.queue.failed.count(), host.queue.stats()) == (1, 1, [])
+
+
+@on_sqlite
+def test_a_timeout_blames_no_other_thread_if_the_child_has_printed_only_that(host: Host, shop: Queue, monkeypatch) -> None:
+    stacks = ChildProcess.stacks
+    monkeypatch.setattr(ChildProcess, "stacks", lambda child: stacks(child).partition("\n\n")[0])
+    id = host.push("regex", max_attempts=1)
+    with working(shop, isolated=True, concurrency=1):
+        failed = host.await_failure(id)
+    assert (failed.reason, "threading.py" in failed.traceback) == ("timed_out", False)
 
 
 @on_sqlite

@@ -122,6 +122,7 @@ from sqlqueue._waiting.throttle_rows import Pace
 from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.async_jobs import AsyncJobs
+from sqlqueue._worker.child_process import ChildProcess
 from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.group import group as process_group
@@ -180,6 +181,7 @@ __all__ = [
     "BlockingCalls",
     "Bridge",
     "Budget",
+    "ChildProcess",
     "ClaimRequest",
     "ClaimedRow",
     "Claimer",

@@ -97,7 +97,8 @@ class IsolatedRun:
         held = self._held
         registry = self._app.registry
         timed_out = time.monotonic() >= self._timeout_at
-        stacks = handler_stacks(self._child.stacks())
+        # A child that gets little CPU may have printed only its first threads. They are not where the handler hung.
+        stacks = handler_stacks(self._child.stacks(), or_all_threads=not timed_out)
         was_killed_here = self._child.is_killed or held.lost
         code = self._child.close()
         if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database.store, held):
