@@ -159,7 +159,7 @@ def _encoded(job: Job[..., Any], name: str, value: object, old_types: JSON) -> t
 
 
 def _serializer(job: Job[..., Any], name: str) -> Serializer:
-    if not job.signature.takes(name):
+    if name == MESSAGE or not job.signature.takes(name):
         known = ", ".join(job.signature.names) or "none"
         raise ArgumentError(f"{job.name} has no parameter {shown_name(name)}; it has: {known}")
     return job.signature.serializer_for(name)

@@ -288,7 +288,8 @@ def enter_project() -> None:
     given = {name: None if found is None else found[0] for name, found in sources.items()}
     if (root := find_root(given, partial(tell, logging.WARNING))) is None:
         return
-    context.obj["started_in"] = start = Path.cwd()
+    start = Path.cwd()
+    context.obj["started_in"] = start
     move_to(root)
     if not context.obj.get("owns_process"):
         context.find_root().call_on_close(partial(os.chdir, start))

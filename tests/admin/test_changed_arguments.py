@@ -154,6 +154,15 @@ def test_a_refusal_says_why_and_changes_nothing(shop, options, words):
     assert everything(shop) == before
 
 
+@pytest.mark.parametrize("payload", ["not JSON", '{"parts":1,"$sqlqueue":7}', '{"parts":1,"$sqlqueue":{"types":7}}'])
+def test_a_damaged_payload_is_left_as_it_is(shop, payload):
+    id = fail_once(shop, parcel, 1)
+    with shop.begin() as session:
+        session.execute(shop.metadata.tables["sqlqueue_failed_jobs"].update().values(payload=payload))
+    refused(2, *retry(id, "--set", "parts=2"))
+    assert shop.failed.get(id).payload == payload
+
+
 def test_a_plain_word_is_not_taken_for_base64(shop):
     id = fail_once(shop, lambda data: None, b"a")
     assert "base64 in double quotes" in refused(2, *retry(id, "--set", "data=abcd"))

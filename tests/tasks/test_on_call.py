@@ -8,6 +8,7 @@ import json
 import sys
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from functools import wraps
 from types import ModuleType
 from typing import Annotated
 from uuid import UUID
@@ -162,6 +163,36 @@ def test_a_change_that_does_not_fit_the_task_is_refused(shop, celery, changes, w
     with pytest.raises(ArgumentError, match=words):
         shop.failed.retry(id=job.id, **changes)
     assert shop.search(id) == [job]
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"arguments": {"$message": 2}}, "has no parameter"),
+        ({"arguments": {"*args": 2}}, "must be a list"),
+        ({"unset": ["first"]}, "would shift"),
+    ],
+)
+def test_a_change_that_would_garble_a_variadic_task_is_refused(shop, celery, changes, words):
+    id = celery.task(name="note")(lambda first=0, *rest, **more: None).delay(1, 2).id
+    shop.cancel(job := shop.search(id)[0].id)
+    with pytest.raises(ArgumentError, match=words):
+        shop.failed.retry(id=job, **changes)
+
+
+def test_an_argument_that_a_decorator_may_shift_is_changed_by_its_position(shop, celery):
+    got = []
+
+    def note(token: Annotated[str, Sensitive], number):
+        got.append((token, number))
+
+    id = celery.task(name="note")(wraps(note)(lambda *args: note(*args))).delay("a", 1).id
+    shop.cancel(job := shop.search(id)[0].id)
+    with pytest.raises(ArgumentError, match="stored without its name"):
+        shop.failed.retry(id=job, arguments={"number": 2})
+    shop.failed.retry(id=job, arguments={"*args": ["a", 2]})
+    shop.drain()
+    assert got == [("a", 2)]
 
 
 def test_removing_a_positional_argument_does_not_shift_the_others(shop, celery):

@@ -50,7 +50,8 @@ class Member:
         self.error: str | None = None
         self.has_log_handlers: bool | None = None
         """None until it has loaded the application."""
-        self.awaits_lines = self.owes_confirmation = False
+        self.awaits_lines = False
+        self.owes_confirmation = False
         self._lease = lease
         self._on_event = on_event
         self._silence: float | None = None
