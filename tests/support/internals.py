@@ -126,6 +126,7 @@ from sqlqueue._worker.child_process import ChildProcess
 from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.group import group as process_group
+from sqlqueue._worker.group import log_relay
 from sqlqueue._worker.group import member as group_member
 from sqlqueue._worker.group import messages as group_messages
 from sqlqueue._worker.host import WorkerHost
@@ -296,6 +297,7 @@ __all__ = [
     "listen",
     "listeners_of",
     "lock_delivery",
+    "log_relay",
     "maintenance",
     "mark_all",
     "memory_in_use",
