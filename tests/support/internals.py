@@ -129,6 +129,7 @@ from sqlqueue._worker.group import group as process_group
 from sqlqueue._worker.group import log_relay
 from sqlqueue._worker.group import member as group_member
 from sqlqueue._worker.group import messages as group_messages
+from sqlqueue._worker.group.reporter import Reporter
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.lease_renewer import LeaseRenewer
@@ -221,6 +222,7 @@ __all__ = [
     "RateOfEachWorker",
     "Registry",
     "Repairs",
+    "Reporter",
     "Results",
     "ServerKind",
     "Services",

@@ -5,11 +5,13 @@ For how long the supervising process holds its log lines back for a worker, on a
 from __future__ import annotations
 
 import logging
+import time
 from types import SimpleNamespace
 
 import pytest
 
-from tests.support.internals import log_relay
+from sqlqueue import Queue
+from tests.support.internals import Reporter, listeners_of, log_relay
 
 
 class Member:
@@ -71,3 +73,13 @@ def test_a_worker_gets_twenty_lines_at_a_time(relay, caplog):
     member.owes_confirmation = False
     relay.deliver([member], [])
     assert (len(member.lines), caplog.messages) == (30, [])
+
+
+def test_a_worker_waits_a_second_for_the_first_lines_and_then_starts_without_them():
+    sent = []
+    silent_supervisor = SimpleNamespace(send=sent.append)
+    reporter = Reporter(silent_supervisor, None, listeners_of(Queue()), [])
+    began = time.monotonic()
+    reporter.offer_logging(has_handlers=True)
+    assert time.monotonic() - began > 0.9
+    assert [message.has_log_handlers for message in sent] == [True]
