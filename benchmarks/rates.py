@@ -2,7 +2,8 @@
 A backlog behind a rate limit: `python -m benchmarks.rates`.
 
 No-op jobs under `RateLimited(100, per=1)`, and four worker processes with their defaults. They connect through a proxy that counts round
-trips. Each job is refused once and parked, which is the first phase. The second is the eight seconds after that.
+trips. Each job is refused once and parked, which is the first phase. The second is the eight seconds after that, or less
+if the backlog would run out.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ from .servers import BenchServers
 RATE = 100
 WORKERS = 4
 WINDOW = 8.0
+MIN_WINDOW = 2.0
+SPARE_JOBS = 50  # that still wait at the end of the second phase
 PARKED_BELOW = 50  # due jobs
 MAX_PARKING = 300.0
 
@@ -50,6 +53,13 @@ def await_parking(engine: sa.Engine, queue: Queue, backlog: int) -> None:
             time.sleep(0.05)
 
 
+def window_for(waiting: int) -> float:
+    """The seconds of the second phase. It ends before the backlog does, or permits that no job wants would count as unused."""
+    seconds = min(WINDOW, (waiting - SPARE_JOBS) / RATE)
+    assert seconds >= MIN_WINDOW, f"only {waiting} jobs are left after parking: use a larger backlog"
+    return seconds
+
+
 def measure(found: Medians, title: str, url: str, backlog: int, delay: float) -> None:
     starts = FORK.Array("d", backlog, lock=False)
     engine = sa.create_engine(url, poolclass=sa.NullPool)
@@ -67,7 +77,7 @@ def measure(found: Medians, title: str, url: str, backlog: int, delay: float) ->
             pushed, trips_at_push = time.time(), proxy.round_trips
             await_parking(engine, queue, backlog)
             parked, trips_when_parked = time.time(), proxy.round_trips
-            time.sleep(WINDOW)
+            time.sleep(window_for(starts[:].count(0.0)))
             ended, trips = time.time(), proxy.round_trips
         finally:
             for worker in workers:
