@@ -324,9 +324,10 @@ def test_a_two_phase_commit_wakes_workers_after_the_order_is_visible(citus, shop
     with working(shop, "default"), citus.coordinator.engine(citus.database).connect() as listener:
         listener.exec_driver_sql("LISTEN sqlqueue_jobs")
         eventually(lambda: citus.ask("SELECT bool_or(asleep) FROM sqlqueue_workers"))
+        worker = citus.ask("SELECT id FROM sqlqueue_workers")
         transact(citus.url, partial(place_order, name="one"), job.push)
         notes = list(listener.connection.driver_connection.notifies(timeout=PATIENCE, stop_after=1))
-        assert [note.payload for note in notes] == ["default 0"]
+        assert [note.payload for note in notes] == [f"default 0 {worker}"]
         assert orders(citus) == ["one"]
 
 
