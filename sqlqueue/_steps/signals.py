@@ -18,7 +18,7 @@ from typing import Any, Literal, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import Database, after, database_of, in_groups, lock_or_insert, microseconds, now
+from .._database import Database, after, before, database_of, in_groups, lock_or_insert, microseconds, now
 from .._database.errors import is_lock_timeout
 from .._database.schema import EARLIEST, Query, Tables, built_once
 from .._jobs.failure import Reason
@@ -137,8 +137,8 @@ def lock_waits(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -
     have locked.
     """
     rows = _lock_free_rows(connection, tables, keys)
-    # A sender whose snapshot is too old to show the suspension must not miss it. On PostgreSQL this write makes it
-    # start over.
+    # A sender that cannot see the suspension must not miss it. This write conflicts with the sender's if that has an
+    # old snapshot on PostgreSQL, or is on another node of a Galera cluster.
     if waiting := [{"row": row.key} for row in rows if row.state == WAITING]:
         connection.execute(_touching(tables), waiting)
     return {(row.key, row.job_id): row.state for row in rows}
@@ -281,4 +281,9 @@ def _sending(tables: Tables) -> sa.Update:
 
 @built_once
 def _touching(tables: Tables) -> sa.Update:
-    return sa.update(tables.signals).where(tables.signals.c.key == sa.bindparam("row")).values(state=WAITING)
+    """
+    Postpone a key's expiry by a second. Galera replicates neither locks nor an UPDATE that leaves the row as it is.
+    """
+    signals = tables.signals.c
+    later = before(signals.expires_at, microseconds(-1))
+    return sa.update(tables.signals).where(signals.key == sa.bindparam("row")).values(expires_at=later)

@@ -181,6 +181,29 @@ def test_a_sender_with_an_old_snapshot_wakes_the_job_or_has_to_start_over(shop, 
     assert got == [7]
 
 
+@pytest.mark.parametrize("kind", ["signal", "mailbox"])
+def test_a_suspension_changes_the_row_that_senders_write(shop, observer, kind):
+    """Only then does a sender on another Galera node conflict with it: Galera replicates changed rows, and no locks."""
+
+    def flow(context):
+        return context.wait_for("paid") if kind == "signal" else context.receive("payment", "paid")
+
+    def read_row():
+        with observer.connect() as connection:
+            return connection.execute(tables_of(shop).signals.select()).one()
+
+    start(shop, flow)
+    with SteppedWorker(shop) as worker:
+        worker.stalled.add("settler")
+        worker.advance(0.1)
+        running = read_row()
+        worker.stalled.clear()
+        worker.run_until(lambda: worker.counts["released"] == 1)
+    suspended = read_row()
+    assert suspended.state == running.state == "waiting"
+    assert timedelta(0) < suspended.expires_at - running.expires_at < timedelta(seconds=2)
+
+
 @pytest.mark.databases("mysql", "mariadb")
 @pytest.mark.parametrize("job", ["running", "failed"])
 def test_a_sender_locks_neither_a_running_job_nor_the_gap_of_a_missing_one(shop, engine, observer, waiter, job):
