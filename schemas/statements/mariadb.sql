@@ -374,6 +374,8 @@ SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) THEN sqlqueue_jobs
     reserved_until=:reserved_until, reserved_by=:limit, available_at=:available_at
 WHERE sqlqueue_jobs.id IN (...);
 
+SHOW VARIABLES LIKE 'wsrep_on';
+
 INSERT INTO sqlqueue_turns (`key`, job_id, has_waiting)
 VALUES (:key, :job_id, :has_waiting)
 ON DUPLICATE KEY UPDATE job_id =
@@ -489,6 +491,8 @@ WHERE sqlqueue_keys.`key` = wanted.id
 FOR UPDATE;
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) ...
+
+SHOW VARIABLES LIKE 'wsrep_on';
 
 INSERT INTO sqlqueue_keys (`key`, job_id, owner, count)
 VALUES (:key, :job_id, :owner, :count)

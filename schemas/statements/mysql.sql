@@ -364,6 +364,8 @@ SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) THEN sqlqueue_jobs
     reserved_until=:reserved_until, reserved_by=:limit, available_at=:available_at
 WHERE sqlqueue_jobs.id IN (...);
 
+SHOW VARIABLES LIKE 'wsrep_on';
+
 INSERT INTO sqlqueue_turns (`key`, job_id, has_waiting)
 VALUES (:key, :job_id, :has_waiting) AS new
 ON DUPLICATE KEY UPDATE job_id = new.job_id, has_waiting = new.has_waiting;
@@ -477,6 +479,8 @@ WHERE sqlqueue_keys.`key` = wanted.id
 FOR UPDATE OF sqlqueue_keys;
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) ...
+
+SHOW VARIABLES LIKE 'wsrep_on';
 
 INSERT INTO sqlqueue_keys (`key`, job_id, owner, count)
 VALUES (:key, :job_id, :owner, :count) AS new

@@ -70,7 +70,7 @@ def insert_unique_job(
         id = connection.execute(statement, values).scalar_one_or_none()
         if id is not None:  # else the key is taken, perhaps by a job that is gone
             return Pushed(id, created=True)
-    owner = find_owner(connection, tables, key, replacing=policy.replaces)
+    owner = find_owner(connection, tables, key, exclusive=policy.locks_exclusively(connection))
     if owner.present and policy.replaces:
         return _replace(connection, tables, job, wakes, owner)
     if owner.alive:
@@ -99,13 +99,13 @@ def choose_keys(
     wanted = [key for spelled in spellings.values() for key in spelled.locked]
     if len(wanted) <= 1 and not any(spelled.rivals for spelled in spellings.values()):
         return dict(zip(jobs, wanted, strict=True)), set()
-    replacing: set[str] = set()
+    exclusive: set[str] = set()
     for index, job in jobs.items():
-        if job.options.on_conflict == "replace":
-            replacing.update(spellings[index].locked)
+        if KeyPolicy.of(job.options).locks_exclusively(connection):
+            exclusive.update(spellings[index].locked)
     # Pushes that share an unused spelling all change its row. They would deadlock if they took shared locks first, or
     # locked the rows in different orders.
-    free = reserve_keys(connection, tables, set(wanted), replacing | contested, one_by_one=bool(contested))
+    free = reserve_keys(connection, tables, set(wanted), exclusive | contested, one_by_one=bool(contested))
     chosen = {
         index: next((key for key in spelled.locked if key not in free), spelled.locked[0])
         for index, spelled in spellings.items()

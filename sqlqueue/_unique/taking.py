@@ -11,6 +11,7 @@ from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
@@ -47,6 +48,9 @@ UNTIL_STARTED = "until-started"
 ENDED = "let-go"
 """In the column `owner`: the job does not hold the key any more. The key stays taken only because of `unique_for`."""
 
+_held_back: WeakKeyDictionary[sa.RootTransaction, set[int]] = WeakKeyDictionary()
+"""The jobs whose keys a transaction has written in `_hold_back`."""
+
 
 @dataclass(frozen=True, slots=True)
 class KeyPolicy:
@@ -64,6 +68,12 @@ class KeyPolicy:
     def of(options: PushOptions) -> KeyPolicy:
         kept_for = microseconds(options.unique_for) if options.unique_for else None
         return KeyPolicy(options.unique_until == "started", kept_for, options.on_conflict == "replace")
+
+    def locks_exclusively(self, connection: sa.Connection) -> bool:
+        """
+        Whether a push writes the key's row although it is taken. Two that both had a shared lock would deadlock.
+        """
+        return self.replaces or (self.until_started and database_of(connection.dialect).has_local_locks(connection))
 
     @property
     def mark(self) -> str | None:
@@ -106,7 +116,7 @@ def reserve_keys(
     connection: sa.Connection,
     tables: Tables,
     keys: Collection[str],
-    replacing: Container[str] = (),
+    exclusive: Container[str] = (),
     *,
     one_by_one: bool = False,
 ) -> set[str]:
@@ -123,38 +133,53 @@ def reserve_keys(
             free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
     with turnstile_for(connection, tables.keys) as turnstile:
         for key in sorted(set(keys) - free):
-            if not _take_key(connection, tables, key, turnstile, replacing=key in replacing).alive:
+            if not _take_key(connection, tables, key, turnstile, exclusive=key in exclusive).alive:
                 free.add(key)
     return free
 
 
-def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool) -> KeyOwner:
+def find_owner(connection: sa.Connection, tables: Tables, key: str, *, exclusive: bool) -> KeyOwner:
     """
     Take a key if it is free, and return its owner.
 
     Args:
-        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes
+        exclusive: lock the row of the key until the transaction ends, so that no settlement and no other push changes
             it.
     """
     with turnstile_for(connection, tables.keys) as turnstile:
-        return _take_key(connection, tables, key, turnstile, replacing=replacing)
+        return _take_key(connection, tables, key, turnstile, exclusive=exclusive)
 
 
 def _take_key(
-    connection: sa.Connection, tables: Tables, key: str, turnstile: Turnstile, *, replacing: bool
+    connection: sa.Connection, tables: Tables, key: str, turnstile: Turnstile, *, exclusive: bool
 ) -> KeyOwner:
     database = database_of(connection.dialect)
-    insert = database.insert_or_lock if replacing else database.insert_if_absent
+    insert = database.insert_or_lock if exclusive else database.insert_if_absent
     for _ in range(KEY_ROUNDS):
         if insert(connection, tables.keys, {"key": turnstile.enter(key)}):
             return KeyOwner(key)
-        if (owner := _read_key(connection, tables, key, replacing)) is None:
+        if (owner := _read_key(connection, tables, key, exclusive)) is None:
             continue  # the key has changed between the statements
-        if owner.alive or (replacing and owner.job_id is None):
+        if owner.present and owner.mark == UNTIL_STARTED and database.has_local_locks(connection):
+            _hold_back(connection, tables, owner)
+        if owner.alive or (exclusive and owner.job_id is None):
             return owner
         if connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount:
             return KeyOwner(key)
     raise LockTimeout(f"the unique key changed its owner {KEY_ROUNDS} times in a row; nothing was written, push again")
+
+
+def _hold_back(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> None:
+    """
+    Keep a job from starting on another node before the transaction of its duplicate commits, or else fail that one.
+    """
+    assert owner.job_id is not None
+    database_of(connection.dialect).replicate_locks(connection, tables.keys, [owner.key])
+    _held_back_by(connection).add(owner.job_id)
+
+
+def _held_back_by(connection: sa.Connection) -> set[int]:
+    return _held_back.setdefault(connection.get_transaction() or connection.begin(), set())
 
 
 def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
@@ -243,10 +268,10 @@ def kept(tables: Tables) -> sa.ColumnElement[bool]:
     return sa.and_(tables.keys.c.expires_at.is_not(None), tables.keys.c.expires_at > now()).label("kept")
 
 
-def _read_key(connection: sa.Connection, tables: Tables, key: str, replacing: bool) -> KeyOwner | None:
+def _read_key(connection: sa.Connection, tables: Tables, key: str, exclusive: bool) -> KeyOwner | None:
     database = database_of(connection.dialect)
-    if database.has_old_snapshots or (replacing and database.locks_rows):
-        return _read_locked(connection, tables, key, replacing)
+    if database.has_old_snapshots or (exclusive and database.locks_rows):
+        return _read_locked(connection, tables, key, exclusive)
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
     if seen is None:
         return None
@@ -259,7 +284,7 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, replacing: bo
     return owner if locked is not None and (locked.job_id, locked.owner) == (seen.job_id, seen.owner) else None
 
 
-def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing: bool) -> KeyOwner | None:
+def _read_locked(connection: sa.Connection, tables: Tables, key: str, exclusive: bool) -> KeyOwner | None:
     """
     Read the key's row as it is now, and find out whether its job exists although the transaction's snapshot may be
     older than both.
@@ -267,12 +292,14 @@ def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing:
     A job is written with its key. If the snapshot shows the key with this id and no job, the job is gone. If it does
     not show that key, the job came later and exists.
     """
-    locked = connection.execute(_look_locked(tables, replacing), {"taken": key}).one_or_none()
+    locked = connection.execute(_look_locked(tables, exclusive), {"taken": key}).one_or_none()
     if locked is None:
         return None
     if locked.job_id is None:  # a caller has committed in spite of an error between key and job
         return KeyOwner(key, kept=bool(locked.kept))
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
+    if seen is not None and seen.waiting is None and locked.job_id in _held_back_by(connection):
+        seen = None  # a snapshot shows what its own transaction has written, so it shows this key without its job
     gone = locked.owner == ENDED or (seen is not None and seen.job_id == locked.job_id and seen.waiting is None)
     waiting = seen is None or seen.job_id != locked.job_id or bool(seen.waiting)
     return KeyOwner(key, locked.job_id, not gone, waiting, bool(locked.kept), locked.owner)

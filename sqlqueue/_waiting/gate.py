@@ -148,6 +148,9 @@ class Gate(ABC):
     def flush(self, woken: Set[int]) -> None:
         """
         Write the keys. `woken` are the successors that were leased or unparked.
+
+        Call `replicate_locks` for the keys at which jobs were parked. Otherwise another node could meanwhile record
+        that no job waits there, and neither a settlement nor `stalls` would find them.
         """
 
     # --- without locks

@@ -218,6 +218,8 @@ class Limits(Gate):
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
+        parked_at = [key + LOCK for key, usage in self._usage.items() if usage.new_waiters]
+        self._database.replicate_locks(self._connection, table, parked_at)
         self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
         changed = []
         slots = []

@@ -235,6 +235,8 @@ class Turns(Gate):
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.turns
+        parked_at = [key for key, turn in self._turns.items() if turn.has_blocked]
+        self._database.replicate_locks(self._connection, table, parked_at)
         unused = [key for key, turn in self._turns.items() if turn.holder == NOBODY and not turn.forwards]
         for keys in in_groups(unused):
             self._connection.execute(self._database.delete_by_key(table), {"ids": keys})

@@ -100,6 +100,7 @@ class WaitingLists:
         Args:
             with_keyless: the lists for which `add_keyless` may ever have been called.
         """
+        self._database.replicate_locks(self._connection, self._tables.keys, [name + LOCK for name in self._added])
         for name in self._locked - self._added.keys() - self._heads.keys():
             self.first(name, 0)
         empty = {name for name, head in self._heads.items() if head.keys() <= woken and name not in self._added}

@@ -451,7 +451,7 @@ def test_what_a_keyed_push_costs_however_the_key_is_held(engine: Engine, queue: 
     server = database_of(engine.dialect)
     expected = 1 if server.writes_two_tables else 4 if server.locks_duplicates else 3
     with engine.begin() as connection:
-        queue.once(connection, "first")  # the first key on a connection asks for named locks
+        job.options(unique="first", unique_until="started").push(connection, 1)  # a connection asks once for named locks and Galera
     ways: list[dict[str, Any]] = [{}, {"unique_for": 60}, {"unique_until": "started"}, {"unique_until": "started", "unique_for": 60}]
     for number, options in enumerate(ways):
         with engine.begin() as connection, statements(engine) as sent:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -463,6 +463,19 @@ class Database(ABC):
         """
         (key,) = table.primary_key.columns
         return self.lock(query.where(self.among(key)).order_by(key), wait=wait)
+
+    def has_local_locks(self, connection: sa.Connection) -> bool:
+        """
+        Whether other nodes accept writes too, and do not see the row locks of this one. That is so on Galera.
+        """
+        return False
+
+    def replicate_locks(self, connection: sa.Connection, table: sa.Table, keys: Collection[str]) -> None:  # noqa: B027
+        """
+        Where locks are local, make this transaction conflict with any on another node that changes these locked rows.
+
+        The rows are those of keys or turns. They keep their values.
+        """
 
     def delete_by_key(self, table: sa.Table) -> sa.Executable:
         """

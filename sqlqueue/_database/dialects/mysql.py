@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import ssl
 import weakref
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from typing import Any
 
@@ -53,6 +53,9 @@ LOCK_TIMEOUT = 1205
 HOPS = 50
 GUARDED = "sqlqueue_guarded"
 NOWAIT = "sqlqueue_nowait"
+IS_GALERA = "sqlqueue_galera"
+NULL_ID = -(2**62)  # stands for NULL, which no addition would change
+SHIFT_JOB_ID = f"UPDATE {{rows}} SET t.job_id = NULLIF(COALESCE(t.job_id, {NULL_ID}) + :step, {NULL_ID})"
 
 
 class MySQL(Database):
@@ -170,12 +173,22 @@ class MySQL(Database):
         return query.with_for_update(skip_locked=not wait, of=table)
 
     def _delete_by_key(self, table: sa.Table) -> sa.Executable:
-        (key,) = table.primary_key.columns
-        quote = mysql.dialect().identifier_preparer
-        wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
-        found = f"<{table.fullname}> AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
-        statement = _TextOnTable(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}", table)
-        return statement.bindparams(sa.bindparam("ids", type_=_JSONList()))
+        return _on_listed_rows("DELETE t FROM {rows}", table)
+
+    def has_local_locks(self, connection: sa.Connection) -> bool:
+        if IS_GALERA not in connection.info:
+            settings = connection.exec_driver_sql("SHOW VARIABLES LIKE 'wsrep_on'").all()  # MySQL does not have it
+            connection.info[IS_GALERA] = any(value == "ON" for _, value in settings)
+        return bool(connection.info[IS_GALERA])
+
+    def replicate_locks(self, connection: sa.Connection, table: sa.Table, keys: Collection[str]) -> None:
+        """
+        Galera replicates only rows that a statement has changed. So change the rows, and change them back.
+        """
+        if keys and self.has_local_locks(connection):
+            for step in (1, -1):
+                values = {"ids": sorted(keys), "step": step}
+                connection.execute(_on_listed_rows(SHIFT_JOB_ID, table), values)
 
     @contextmanager
     def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
@@ -476,6 +489,18 @@ class _Replace(sa.Insert):
 @compiles(_Replace)
 def _(element: _Replace, compiler: Any, **options: Any) -> str:
     return str(compiler.visit_insert(element, **options)).replace("INSERT", "REPLACE", 1)
+
+
+def _on_listed_rows(template: str, table: sa.Table) -> sa.Executable:
+    """
+    A statement in which `{rows}` joins the rows `t` whose primary keys are in the parameter `ids`.
+    """
+    (key,) = table.primary_key.columns
+    quote = mysql.dialect().identifier_preparer
+    wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
+    found = f"<{table.fullname}> AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
+    statement = _TextOnTable(template.format(rows=f"{wanted} STRAIGHT_JOIN {found}"), table)
+    return statement.bindparams(sa.bindparam("ids", type_=_JSONList()))
 
 
 class _TextOnTable(sa.TextClause):
