@@ -104,7 +104,7 @@ def test_a_process_that_is_forked_during_a_wait_watches_its_own(network, tmp_pat
     def in_child():
         own_database(far).read(lambda connection: connection.exec_driver_sql("SELECT 4711"))
 
-    cut = network.cut_at(b"4711", "swallow")
+    cut = network.cut_at(b"SELECT 4711", "swallow")
     with watch_quickly(Queue(network.url)) as far:
         own_database(far).read(lambda connection: Child(in_child, tmp_path).join())
     assert cut.is_set()

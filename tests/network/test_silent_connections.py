@@ -86,7 +86,7 @@ def test_a_handler_that_awaits_an_answer_in_vain_is_retried_and_its_locks_are_fr
         attempts.append(context.attempt)
         session.execute(PAY)
         if context.attempt == 1:
-            network.cut_at(b"4711", "swallow")
+            network.cut_at(b"SELECT 4711", "swallow")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, driver, work)
@@ -102,7 +102,7 @@ def test_silence_is_noticed_while_another_session_runs_a_statement_with_an_emoji
     def work(context, session):
         attempts.append(context.attempt)
         if context.attempt == 1:
-            network.cut_at(b"4711", "swallow")
+            network.cut_at(b"SELECT 4711", "swallow")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, "url", work)
@@ -120,7 +120,7 @@ def test_a_handlers_commit_that_gets_no_answer_takes_effect_once(queue, network,
         attempts.append(context.attempt)
         session.execute(PAY)
         if context.attempt == 1:
-            network.cut_at(COMMIT, "swallow", forward=is_applied, after=b"4711")
+            network.cut_at(COMMIT, "swallow", forward=is_applied, after=b"SELECT 4711")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, "url", work)
@@ -151,7 +151,7 @@ def test_a_plain_handler_is_protected_too(queue, network, account, has_factory):
         with far.begin() as session:
             session.execute(PAY)
             if context.attempt == 1:
-                network.cut_at(b"4711", "swallow")
+                network.cut_at(b"SELECT 4711", "swallow")
                 session.execute(sa.text("SELECT 4711"))
 
     run_to_the_end(far, queue)
@@ -282,7 +282,7 @@ def test_set_role_changes_neither_verdict(queue, network, account, own):
         attempts.append(context.attempt)
         session.execute(PAY)
         if context.attempt == 1:
-            network.cut_at(b"4711", "swallow")
+            network.cut_at(b"SELECT 4711", "swallow")
         session.execute(sa.text("SELECT 4711" if context.attempt == 1 else "SELECT pg_sleep(6)"))
 
     far = watch_quickly(Queue(engine) if own == "engine" else Queue(network.url, session_factory=sessionmaker(engine)))
@@ -300,7 +300,7 @@ def test_the_first_connection_of_a_session_factory_is_marked(queue, network, acc
     def pay(context: JobContext, connection: sa.Connection):
         connection.execute(PAY)
         if context.attempt == 1:
-            network.cut_at(b"4711", "swallow")
+            network.cut_at(b"SELECT 4711", "swallow")
             connection.execute(sa.text("SELECT 4711"))
 
     run_to_the_end(far, queue)
@@ -316,7 +316,7 @@ def test_a_listener_of_the_pool_that_gets_no_answer_costs_no_attempt(queue, netw
     @sa.event.listens_for(engine, event)
     def choose_tenant(connection, *_):
         if current_job() is not None and not cuts:
-            cuts.append(network.cut_at(b"4711", "swallow"))
+            cuts.append(network.cut_at(b"SELECT 4711", "swallow"))
             connection.cursor().execute("SELECT 4711")
 
     register(far, driver, lambda context, session: attempts.append(context.attempt))
