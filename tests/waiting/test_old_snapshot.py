@@ -75,14 +75,23 @@ def test_a_job_reads_no_more_after_many_have_passed(fresh_database, kind):
         def entries_read():
             read = []
 
-            def count(connection, cursor, *rest):
+            # The server may reset these counters between two transactions, so a statement in autocommit gets one.
+            def before(connection, cursor, *rest):
+                if cursor.connection.autocommit:
+                    cursor.connection.execute("BEGIN")
                 read.append(cursor.connection.execute(ENTRIES_READ).fetchone()[0])
 
-            for name in ("before_cursor_execute", "after_cursor_execute"):
-                sa.event.listen(engine, name, count)
+            def after(connection, cursor, *rest):
+                read.append(cursor.connection.execute(ENTRIES_READ).fetchone()[0])
+                if cursor.connection.autocommit:
+                    cursor.connection.execute("COMMIT")
+
+            listeners = {"before_cursor_execute": before, "after_cursor_execute": after}
+            for name, listener in listeners.items():
+                sa.event.listen(engine, name, listener)
             run(5)
-            for name in ("before_cursor_execute", "after_cursor_execute"):
-                sa.event.remove(engine, name, count)
+            for name, listener in listeners.items():
+                sa.event.remove(engine, name, listener)
             return int(sum(read[1::2]) - sum(read[::2]))
 
         with SteppedWorker(queue) as worker:
