@@ -25,6 +25,7 @@ from .._jobs.outcomes import RETURNED, Outcome, Status, cause_of
 from .._jobs.own_headers import CHECKPOINT
 from .._runs.collaborators import BlockingCaller
 from .._runs.handler_run import HandlerRun
+from .._telemetry.tracing import REPORT_SECONDS
 from .checkpoints import load_cursor
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import greenlet_spawn
@@ -146,6 +147,8 @@ def _conclude(
         # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
         # The trace began before a step had secrets, so it would show the error's variables.
         is_shown = len(result.jobs) == 1 and not run.held.lost and not run.has_secret_step
+        if is_shown and outcome.timed_out:  # the worker would report the failure again if it killed the child meanwhile
+            run.host.postpone_kill(REPORT_SECONDS)
         outcome = call.trace.end(outcome, cause if is_shown else None, run.delivery, may_be_killed=run.host.is_child)
     traceback = outcome.failure and outcome.failure.traceback  # a Release that misses the deadline has none
     if not traceback or result.is_sensitive:

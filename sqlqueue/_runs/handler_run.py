@@ -91,6 +91,12 @@ class Host(Protocol):
         """
         return
 
+    def postpone_kill(self, seconds: float) -> None:
+        """
+        Called when a handler has ended after its timeout, and a child process needs this long to report that.
+        """
+        return
+
 
 @dataclass(slots=True, eq=False)
 class HandlerRun:

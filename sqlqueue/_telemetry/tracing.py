@@ -17,9 +17,19 @@ from .._jobs.failure import shortened
 from .._jobs.outcomes import Outcome
 from .logs import fields_of
 
-__all__ = ["FLUSH_SECONDS", "RunTrace", "Tracer", "flush_before_exit", "report_failure", "tracer", "untraced"]
+__all__ = [
+    "FLUSH_SECONDS",
+    "REPORT_SECONDS",
+    "RunTrace",
+    "Tracer",
+    "flush_before_exit",
+    "report_failure",
+    "tracer",
+    "untraced",
+]
 
 FLUSH_SECONDS = 2.0
+REPORT_SECONDS = 2 * FLUSH_SECONDS  # to build an event and to flush it
 
 
 class Tracer(Protocol):

@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 import os
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -28,3 +29,4 @@ class Collecting(sentry_sdk.Transport):
         with self._lock, Path(f"{os.getpid()}.sentry").open("a") as file:
             file.writelines(f"{json.dumps(item)}\n" for item in self._unsent)
             self._unsent.clear()
+        time.sleep(float(os.environ.get("SENTRY_ANSWERS_AFTER", "0")))

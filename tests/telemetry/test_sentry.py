@@ -159,9 +159,11 @@ def test_failures_outside_of_a_handler_are_reported_with_their_job(host: Host) -
     ]
 
 
-def test_the_timeout_of_an_isolated_job_is_reported_although_its_child_is_killed(host: Host) -> None:
+@pytest.mark.parametrize("latency", ["0", "1.5"])
+def test_the_timeout_of_an_isolated_job_is_reported_once_although_its_child_is_killed(host: Host, monkeypatch, latency) -> None:
+    monkeypatch.setenv("SENTRY_ANSWERS_AFTER", latency)
     host.push("slow", max_attempts=1)
-    assert {event["exception"]["values"][-1]["type"] for event in run(host, WORK).events} == {"JobTimeout"}
+    assert [event["exception"]["values"][-1]["type"] for event in run(host, WORK).events] == ["JobTimeout"]
 
 
 def test_the_worker_reports_for_a_child_without_sentry(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -226,7 +228,7 @@ def test_the_failure_of_a_task_is_one_event(host, monkeypatch, integrations, has
     monkeypatch.setenv("INTEGRATIONS", integrations)
     if not has_log_events:
         monkeypatch.setenv("NO_LOG_EVENTS", "1")
-    sends = "tasks.slow.delay(); tasks.child.delay(); tasks.thread.delay(); tasks.actor.send()"  # a killed child sends nothing
+    sends = "tasks.slow.delay(); tasks.child.delay(); tasks.thread.delay(); tasks.actor.send()"
     imports = "import sentry_sdk; from sqlqueue import Worker; from tests.telemetry import sentry_tasks as tasks; queue = tasks.queue"
     assert host.python("-c", f"{imports}; {sends}; {WORK}; sentry_sdk.flush()").wait() == 0
     errors = [event["exception"]["values"][-1]["type"] if "exception" in event else message(event) for event in Sent(host).events]

@@ -94,6 +94,10 @@ class WorkerLink(Host):
             self._next_progress = now + self._progress_interval
             self.report_state()
 
+    def postpone_kill(self, seconds: float) -> None:
+        self.timeout_at = time.monotonic() + seconds
+        self.report_state()
+
     def report_state(self) -> None:
         if os.getpid() != self.pid:
             return
