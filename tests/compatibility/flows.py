@@ -7,9 +7,9 @@ from decimal import Decimal
 import dramatiq
 from celery import Celery
 from dramatiq.middleware import CurrentMessage
-from shop import NOON, Price, create_runs, labels_written, push, queue, stored_rows, write
+from shop import NOON, Price, create_runs, labels_written, note, push, queue, stored_rows, work_off
 
-from sqlqueue import Fail, JobContext, JoinFailed, SignalTimeout, Worker
+from sqlqueue import Fail, JobContext, JoinFailed, SignalTimeout
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
 from sqlqueue.testing import Clock
@@ -29,11 +29,6 @@ class Declined(Exception):
     def __init__(self, code):
         super().__init__(f"code {code}")
         self.code = code
-
-
-def note(label):
-    with queue.begin() as session:
-        write(session, label)
 
 
 def signal(key, value=None):
@@ -159,13 +154,6 @@ def fill():
     (dramatiq_add.message(1, b=2) | dramatiq_add.message(4)).run()
     dramatiq_add.send_with_options(args=(5, 6), delay=HOUR * 1000)
     return sorted(labels_written())
-
-
-def work_off():
-    """Run the jobs that are due on a worker, and return the labels that they write."""
-    before = len(labels_written())
-    assert Worker(queue, stop_when_empty=True).run() == 0
-    return sorted(labels_written()[before:])
 
 
 def finish():

@@ -77,6 +77,11 @@ def write(session, label, began=None):
     session.execute(runs.insert().values(label=label, worker=RELEASE, began=began or time.time(), ended=time.time()))
 
 
+def note(label):
+    with queue.begin() as session:
+        write(session, label)
+
+
 @queue.job(name="record", backoff=Fixed(3600))
 def record(session: Session, label: str):
     write(session, label)
@@ -207,6 +212,13 @@ def push_mixed():
             record.options(unique=True, unique_for=3600).bind(f"unique {number}"),
             sqlqueue.batch([record.bind(f"member {name} {one}") for one in range(3)], on_success=record.bind(f"callback {name}")),
         )
+
+
+def work_off():
+    """Run the jobs that are due on a worker, and return the labels that they write."""
+    before = len(labels_written())
+    assert Worker(queue, stop_when_empty=True).run() == 0
+    return sorted(labels_written()[before:])
 
 
 def work_until(condition):

@@ -1,17 +1,28 @@
 """
-Suspended jobs, stored errors, signals and tasks pass between a release and today's code, on that release's tables and on the newest.
+Suspended and parked jobs, stored errors, signals, mailboxes and tasks pass between a release and today's code, in both directions.
 """
-
-import json
 
 import pytest
 
-from tests.support.releases import RELEASES, TODAY
+from tests.support.releases import TODAY, releases_since
 
-pytestmark = pytest.mark.compatibility
+CASES = [(program, name) for program, first in {"flows": "0.5", "waiters": "0.6"}.items() for name in releases_since(first)]
+pytestmark = [pytest.mark.compatibility, pytest.mark.parametrize(("program", "name"), CASES)]
 
-FILLED = ["begun", "celery chosen, retry 0", "charge tried", "dramatiq retry 0", "price looked up", "quote 1", "quote 3", "quote fails"]
-FINISHED = {
+FILLED = {
+    "flows": [
+        "begun",
+        "celery chosen, retry 0",
+        "charge tried",
+        "dramatiq retry 0",
+        "price looked up",
+        "quote 1",
+        "quote 3",
+        "quote fails",
+    ],
+    "waiters": ["flight tried", "hotel tried", "rate: first"],
+}
+FINISHED_FLOWS = {
     "untaken": ["early", "woken"],
     "at once": ["celery 1.10 + 2", "celery 3.10 + 4", "dramatiq 1 + 2", "dramatiq 4 + 3", "woken: 2"],
     "answers": {"awaited": "accepted", "resume": "accepted", "early": "duplicate", "taken": "duplicate", "timed out": "late"},
@@ -34,40 +45,39 @@ FINISHED = {
     "failed": ["quote"],
     "left": {"jobs": 0, "steps": 0, "untaken": 0},
 }
-
-
-@pytest.fixture(params=list(RELEASES)[list(RELEASES).index("0.5") :])
-def release(request, built):
-    return built(request.param)
-
-
-def flows(release, function, url):
-    """Call a function of flows.py, and return its result."""
-    code = f"import json, sys; sys.path.append('.'); import flows; print(json.dumps(flows.{function}()))"
-    return json.loads(release.python("-c", code, url=url))
+FINISHED_WAITERS = {
+    "blocked": ["document", "hourly", "hourly"],
+    "at once": ["woken: ['a', 'b']"],
+    "after the posts": ["early: [Decimal('1.50'), None, 3]", "half read: [1, 2]"],
+    "after an hour": ["flight tried", "flight: booked", "hotel tried", "rate: urgent", "silent: ['timeout']", "version 1", "version 3"],
+    "after two hours": ["hotel tried", "hotel: no answer", "rate: ordinary"],
+    "versions": ["version 1", "version 3"],
+    "left": {"jobs": 0, "failed_jobs": 0, "steps": 0, "untaken": 0},
+}
+FINISHED = {"flows": FINISHED_FLOWS, "waiters": FINISHED_WAITERS}
 
 
 @pytest.mark.parametrize("tables", [pytest.param("old tables", marks=pytest.mark.any_database), "new tables"])
-def test_today_finishes_what_a_release_has_begun(fresh_database, release, tables):
-    url = fresh_database.url
+def test_today_finishes_what_a_release_has_begun(fresh_database, built, program, name, tables):
+    url, release = fresh_database.url, built(name)
     release.sqlqueue("migrate", url=url)
-    assert flows(release, "fill", url) == FILLED
+    assert release.call(program, "fill", url) == FILLED[program]
     if tables == "new tables":
         TODAY.sqlqueue("migrate", url=url)
-    assert flows(TODAY, "finish", url) == FINISHED
+    assert TODAY.call(program, "finish", url) == FINISHED[program]
 
 
 @pytest.mark.any_database
 @pytest.mark.parametrize("tables", ["old tables", "new tables"])
-def test_a_release_finishes_what_today_has_begun(fresh_database, release, tables):
-    url = fresh_database.url
+def test_a_release_finishes_what_today_has_begun(fresh_database, built, program, name, tables):
+    url, release = fresh_database.url, built(name)
     (TODAY if tables == "new tables" else release).sqlqueue("migrate", url=url)
-    assert flows(TODAY, "fill", url) == FILLED
-    assert flows(release, "finish", url) == FINISHED
+    assert TODAY.call(program, "fill", url) == FILLED[program]
+    assert release.call(program, "finish", url) == FINISHED[program]
 
 
-def test_the_producers_and_workers_of_a_release_run_on_the_newest_tables(fresh_database, release):
-    url = fresh_database.url
+def test_the_producers_and_workers_of_a_release_run_on_the_newest_tables(fresh_database, built, program, name):
+    url, release = fresh_database.url, built(name)
     TODAY.sqlqueue("migrate", url=url)
-    assert flows(release, "fill", url) == FILLED
-    assert flows(release, "finish", url) == FINISHED
+    assert release.call(program, "fill", url) == FILLED[program]
+    assert release.call(program, "finish", url) == FINISHED[program]

@@ -7,6 +7,7 @@ import sqlalchemy as sa
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.testing import Clock
+from tests.support.releases import releases_since
 from tests.support.rows import jobs_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, push
@@ -25,7 +26,7 @@ queue.drain()
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("release", ["0.3", "0.4", "0.5"])
+@pytest.mark.parametrize("release", releases_since("0.3"))
 def test_it_runs_nothing_beside_the_series_and_continues_it_in_order_when_its_worker_has_died(fresh_database, built, release):
     def older_worker():
         return [line.split() for line in built(release).python("-c", WORK, url=url).splitlines()]

@@ -15,7 +15,7 @@ from tests.support.paths import ROOT
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 
-RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf", "0.5": "ec02a2e6"}
+RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf", "0.5": "ec02a2e6", "0.6": "bf342889"}
 PROGRAMS = ROOT / "tests/compatibility"
 
 
@@ -40,12 +40,22 @@ class Release:
     def sqlqueue(self, *arguments, **options):
         return self.python("-m", "sqlqueue", *arguments, **options)
 
+    def call(self, program, function, url):
+        """Call a function of a module in tests/compatibility, and return its result."""
+        code = f"import json, sys; sys.path.append('.'); import {program}; print(json.dumps({program}.{function}()))"
+        return json.loads(self.python("-c", code, url=url))
+
     def shop(self, function, url):
         """Call a function of tests/compatibility/shop.py, and return its result."""
         return json.loads(self.python("shop.py", function, url=url))
 
 
 TODAY = Release("today", ROOT, ROOT)
+
+
+def releases_since(first):
+    names = list(RELEASES)
+    return names[names.index(first) :]
 
 
 def build_once(name, folder):
