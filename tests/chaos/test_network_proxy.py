@@ -11,7 +11,7 @@ import pytest
 from tests.support.network import COMMIT, Network
 from tests.support.workers import PATIENCE, eventually
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="packets are dropped by a filter of Linux")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="packets are dropped by a socket option of Linux")
 
 
 @pytest.fixture

@@ -14,7 +14,6 @@ After `heal` the held data and closes arrive late, as with real TCP. Nothing is 
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
 import re
 import select
@@ -33,8 +32,8 @@ from sqlalchemy import make_url
 WAYS = ("both", "requests", "answers", "swallow", "half-open")
 COMMIT = re.compile(rb"\bCOMMIT\b")  # the plain bytes are also in READ COMMITTED and AUTOCOMMIT
 
-SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
-DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # one instruction: keep 0 bytes
+# IP_MINTTL and IPV6_MINHOPCOUNT, for which `socket` has no names.
+MIN_TTL = {socket.AF_INET: (socket.IPPROTO_IP, 21), socket.AF_INET6: (socket.IPPROTO_IPV6, 73)}
 # PostgreSQL's messages that prepare and run a named statement of psycopg or asyncpg.
 PARSE = re.compile(rb"P\0...(_pg3_\d+|__asyncpg_\w+)\0([^\0]*)\0", re.DOTALL)
 BIND = re.compile(rb"B\0...\w*\0(_pg3_\d+|__asyncpg_\w+)\0", re.DOTALL)
@@ -42,11 +41,8 @@ BACKEND_KEY = re.compile(rb"(?<=K\0\0\0\x0c)....(?=....Z\0\0\0\x05I)", re.DOTALL
 
 
 def drop_packets(one, dropping):
-    if dropping:
-        one.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HL", 1, ctypes.addressof(DROP_EVERYTHING)))
-    else:
-        with suppress(FileNotFoundError):  # it had no filter
-            one.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
+    """Packets start with a TTL of 64, so none reaches a socket that demands 255. A socket filter would need root on some kernels."""
+    one.setsockopt(*MIN_TTL[one.family], 255 if dropping else 0)
 
 
 def await_confirmation(one):
@@ -299,7 +295,7 @@ class Network:
                 client, _ = self._listener.accept()
             except BlockingIOError:
                 return
-            drop_packets(client, False)  # it may have inherited the listener's filter
+            drop_packets(client, False)  # it may have inherited the listener's option
             try:
                 self._connections.append(Connection(self, client, socket.create_connection(self._server, timeout=5)))
             except OSError:  # the server is down
