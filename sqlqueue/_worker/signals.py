@@ -19,6 +19,8 @@ __all__ = ["in_main_thread", "tuned_interpreter"]
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
 SWITCH_INTERVAL = 0.0005
 DEFAULT_SWITCH_INTERVAL = 0.005
+MAX_FROZEN_BY_PYTHON = 2000
+"""Python 3.12 counts about 400 immortal objects as frozen. `gc.freeze()` freezes over 4,000 in an empty program."""
 
 _before: dict[int, Any] = {}
 """The program's own handlers, by signal, while a worker has others."""
@@ -65,7 +67,7 @@ def tuned_interpreter() -> Iterator[None]:
     Tune the garbage collector and the GIL's switch interval, unless the application has configured them.
     """
     with contextlib.ExitStack() as undo:
-        if not gc.get_freeze_count():
+        if gc.get_freeze_count() <= MAX_FROZEN_BY_PYTHON:
             # Otherwise the collector keeps scanning all modules of the application, which takes a fifth of the time of
             # a worker with short jobs.
             gc.freeze()

@@ -67,7 +67,7 @@ class Reuse:
         event.listen(Engine, "engine_connect", share_compiled)
         with pytest.MonkeyPatch.context() as patch:
             replace_build_tables(patch, lend)
-            patch.setattr("gc.get_freeze_count", lambda: 1)  # `Worker.run` asks, and Python would count a million objects
+            patch.setattr("gc.get_freeze_count", lambda: 10**6)  # `Worker.run` asks, and Python would count a million objects
             yield
         event.remove(Engine, "engine_connect", share_compiled)
         # In the same order, so that the first queue of each test gets the tables for which most has been built.

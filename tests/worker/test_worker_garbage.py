@@ -21,6 +21,11 @@ from tests.support.workers import eventually, push, work_off_in_threads, working
 pytestmark = [pytest.mark.any_database, pytest.mark.integration, pytest.mark.no_reuse]
 
 
+def is_frozen() -> bool:
+    """Whether the collector skips this module. `get_freeze_count` cannot tell: on Python 3.12 it is hardly ever 0."""
+    return not any(one is is_frozen for one in gc.get_objects())
+
+
 @pytest.fixture
 def thawed() -> Iterator[None]:
     """Without what conftest.py has frozen."""
@@ -30,40 +35,50 @@ def thawed() -> Iterator[None]:
 
 
 @pytest.fixture
-def frozen(queue: Queue, thawed: None) -> list[int]:
-    """How many objects the collector leaves alone while a job runs."""
-    seen: list[int] = []
-    queue.job(name="look")(lambda: seen.append(gc.get_freeze_count()))
+def frozen(queue: Queue, thawed: None) -> list[bool]:
+    """Whether the collector skips older objects while a job runs."""
+    seen: list[bool] = []
+    queue.job(name="look")(lambda: seen.append(is_frozen()))
     push(queue, "look")
     return seen
 
 
-def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[int]) -> None:
+def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[bool]) -> None:
     enabled, thresholds = gc.isenabled(), gc.get_threshold()
+    gc.collect()  # Python 3.12 then has frozen objects, as at its start
     work_off_in_threads(queue)
-    assert frozen[0] > 1000
-    assert (gc.get_freeze_count(), gc.isenabled(), gc.get_threshold()) == (0, enabled, thresholds)
+    assert frozen == [True]
+    assert (is_frozen(), gc.isenabled(), gc.get_threshold()) == (False, enabled, thresholds)
 
 
-def test_what_an_application_has_frozen_stays_frozen(queue: Queue, frozen: list[int]) -> None:
+def test_the_immortal_objects_of_python_3_12_do_not_count_as_frozen_by_the_application(queue, frozen, monkeypatch) -> None:
+    monkeypatch.setattr(gc, "get_freeze_count", lambda: 375)
+    work_off_in_threads(queue)
+    assert frozen == [True]
+
+
+def test_what_an_application_has_frozen_stays_frozen(queue: Queue) -> None:
+    counts: list[int] = []
+    queue.job(name="look")(lambda: counts.append(gc.get_freeze_count()))
+    push(queue, "look")
     gc.freeze()
     before = gc.get_freeze_count()
     work_off_in_threads(queue)
-    assert frozen[0] <= before, "nothing is added to it"
-    assert gc.get_freeze_count() > before / 2
+    assert counts[0] <= before, "nothing is added to it"
+    assert is_frozen()
 
 
-def test_a_worker_beside_a_program_freezes_nothing(queue: Queue, frozen: list[int]) -> None:
+def test_a_worker_beside_a_program_freezes_nothing(queue: Queue, frozen: list[bool]) -> None:
     with working(queue):
         eventually(lambda: frozen)
-    assert frozen == [0]
-    assert gc.get_freeze_count() == 0
+    assert frozen == [False]
+    assert not is_frozen()
 
 
 def test_a_worker_that_fails_thaws_too(tmp_path: Path, thawed: None) -> None:
     with pytest.raises(UnusableDatabase):
         Worker(Queue(f"sqlite:///{tmp_path}/without-tables.db"), wait_for_database=0).run()
-    assert gc.get_freeze_count() == 0
+    assert not is_frozen()
 
 
 @pytest.fixture
