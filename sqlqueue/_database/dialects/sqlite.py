@@ -9,7 +9,7 @@ import selectors
 import socket
 import sqlite3
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 from weakref import WeakSet
@@ -22,7 +22,7 @@ from sqlalchemy.ext.compiler import compiles
 
 from ..._jobs.news import News
 from ...errors import NotTransactional
-from ..expressions import JsonRows, after, before, now, render_as
+from ..expressions import JsonRows, after, before, json_rows, now, render_as
 from ..schema import Query, Tables
 from .base import (
     AUTOCOMMIT,
@@ -117,6 +117,16 @@ class SQLite(Database):
         driver = _driver(connection)
         # Left to itself, the driver begins a transaction only before a write.
         return bool(driver.in_transaction) and driver.isolation_level is not None and _autocommit_mode(connection) == -1
+
+    def joined_by_id(
+        self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False
+    ) -> tuple[Query, sa.FromClause]:
+        """
+        The list is read first. If ANALYZE has seen a nearly empty table, the planner would scan the table instead.
+        """
+        listed = json_rows(types)
+        joined = _CrossJoin(listed, table, sa.true())
+        return sa.select().select_from(joined).where(table.c.id == listed.c.id), listed
 
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         return query  # the transaction has locked the whole database
@@ -243,6 +253,19 @@ def _(element: JsonRows, compiler: Any, **options: Any) -> str:
     rows, columns = element.parts(compiler, options)
     cells = ", ".join(f"json_extract(value, '$[{index}]') AS {name}" for index, name, _ in columns)
     return f"(SELECT {cells} FROM json_each({rows}))"
+
+
+class _CrossJoin(sa.Join):
+    """
+    A join whose tables SQLite does not reorder. Its condition belongs in the WHERE clause.
+    """
+
+    inherit_cache = True
+
+
+@compiles(_CrossJoin, "sqlite")
+def _(join: _CrossJoin, compiler: Any, **options: Any) -> str:
+    return f"{compiler.process(join.left, **options)} CROSS JOIN {compiler.process(join.right, **options)}"
 
 
 def _set_up(connection: Any, record: Any) -> None:
