@@ -4,12 +4,14 @@
 
 import asyncio
 import socket
+import sys
 
 import pytest
 from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from sqlqueue import NotConfigured, Queue, RegistrationError, Worker
+from tests.support.workers import Gate
 
 
 def with_async_handler(url):
@@ -61,14 +63,21 @@ async def test_entry_does_not_wait_for_a_silent_server():
             server.close()
 
 
-async def test_an_entry_that_is_cancelled_leaves_no_worker(tmp_path):
-    with Queue(f"sqlite:///{tmp_path}/queue.db") as queue:
-        with queue.begin() as session:  # or the worker may miss them before it is stopped, and say so in its status
-            queue.metadata.create_all(session.connection())
+async def test_an_entry_that_is_cancelled_leaves_no_worker(tmp_path, monkeypatch):
+    # The worker is held in an import. If it finished its checks first, the entry might complete without waiting at all.
+    gate = Gate()
+    monkeypatch.setitem(sys.modules, "import_gate", gate)
+    (tmp_path / "slow_jobs.py").write_text("import sys; sys.modules['import_gate'].pass_through()")
+    monkeypatch.syspath_prepend(tmp_path)
+    with Queue(f"sqlite:///{tmp_path}/queue.db") as queue, queue.begin() as session:
+        queue.metadata.create_all(session.connection())  # or the worker may miss them before it is stopped, and say so in its status
+    with Queue(f"sqlite:///{tmp_path}/queue.db", imports=["slow_jobs"]) as queue:
         worker = Worker(queue)
         entering = asyncio.create_task(worker.__aenter__())
-        await asyncio.sleep(0)
+        await asyncio.to_thread(gate.await_arrivals)
         entering.cancel()
+        gate.open()
         with pytest.raises(asyncio.CancelledError):
             await entering
         assert worker.status == "stopped"
+    del sys.modules["slow_jobs"]
