@@ -5,6 +5,7 @@ Mailboxes: each value is received once, in the order of the commits.
 from __future__ import annotations
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from datetime import date, timedelta
 
 import pytest
@@ -12,11 +13,11 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, JobContext, SignalTimeout, StepError
-from tests.support.internals import tables_of
-from tests.support.rows import in_threads
+from tests.support.internals import own_database, tables_of
+from tests.support.rows import in_threads, listening
 from tests.support.stepped import SteppedWorker
 from tests.support.steps import SERVERS, count, failing, post, send, start, start_async, statuses
-from tests.support.workers import eventually, working
+from tests.support.workers import Gate, eventually, working
 
 any_database = pytest.mark.any_database
 on_servers = pytest.mark.databases(*SERVERS)
@@ -153,6 +154,38 @@ def test_a_newer_job_takes_over_from_one_that_does_not_wait_for_it_but_not_the_r
     assert (statuses(shop.drain()), got) == (["released"] * 2, [1, 2])
     clock.advance(61)
     assert statuses(shop.drain()) == ["failed"]
+
+
+@on_servers
+def test_a_value_goes_to_one_job_if_a_newer_one_races_its_receiver_for_it(shop, clock, got):
+    def flow(context):
+        for name in ("first", "second"):
+            context.step(f"note {name}", got.append, (context.name, context.receive(name, "chat")))
+            context.sleep(f"after {name}", 60)
+
+    def hold(connection, cursor, statement, *rest):
+        for beginning in list(gates):
+            if statement.startswith(beginning):
+                gates.pop(beginning).pass_through()
+
+    post(shop, "chat", 1, 2)
+    old = start(shop, flow, name="old", push={"queue": "old"})
+    shop.drain()
+    clock.advance(61)
+    new = start(shop, flow, name="new", push={"queue": "new"})
+    hand_over, deletion = Gate(), Gate()
+    gates = {"UPDATE sqlqueue_signals SET job_id": hand_over, "DELETE FROM sqlqueue_signals": deletion}
+    with listening(own_database(shop).engine, "before_cursor_execute", hold), ThreadPoolExecutor() as threads:
+        new_run = threads.submit(shop.drain, queues="new")
+        hand_over.await_arrivals()  # the new job has seen that the old one does not wait for the mailbox
+        old_run = threads.submit(shop.drain, queues="old")
+        deletion.await_arrivals()  # the old job has read the second value
+        hand_over.open()
+        new_run.result()
+        deletion.open()
+        old_run.result()
+    assert got == [("old", 1), ("new", 2)]
+    assert f"job {new} receives" in shop.failed.get(old).error_message
 
 
 def test_values_expire_unless_their_job_is_there_and_nothing_is_left(shop, clock, observer, reader, got):
