@@ -5,12 +5,13 @@ A test that takes `server`, `database`, `engine`, `observer` or `queue` runs onc
 restricts them, SQLQUEUE_TEST_REQUIRE=postgresql,mysql turns a missing one into an error, `@pytest.mark.databases("mysql", "mariadb")`
 restricts one test. A test that stops a server or changes its settings is marked `own_server`: others may use the common one meanwhile.
 
-A test that is not about locks, transactions or SQL that differs is marked `any_database`. It runs on the first database, and its other
-runs are marked `nightly` here. `databases` and `every_database` win over that mark. A `sampled` test runs each value of each
-parameter, the database included, and its other combinations are marked `nightly` too.
+Three marks are added here, and CONTRIBUTING.md says which command runs them:
 
-Tests that are `slow`, or use a database server or one of `INTEGRATION_FIXTURES`, are marked `integration` here, and plain `nox` leaves them
-out. Any other test that starts a process or is expensive sets that mark itself.
+    integration    The test is `slow`, or uses a database server or one of `INTEGRATION_FIXTURES`. Other expensive tests set it themselves.
+    core           A test of the folders in `levels.CORE` that is not `integration`.
+    release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_TURN leaves out.
+
+SQLQUEUE_TEST_PART=2/5 runs the second fifth of the selected cases.
 """
 
 from __future__ import annotations
@@ -18,24 +19,25 @@ from __future__ import annotations
 import gc
 import logging
 import os
-import re
 import shutil
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
+from tests.support.levels import is_in_core, is_in_part, out_of_turn
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
 
 if TYPE_CHECKING:
-    from sqlqueue import Queue
+    from sqlqueue import Queue, Worker
     from tests.support.reuse import Reuse
 
 # Failed assertions of helpers show their values too. A module that is already imported can no longer be rewritten.
@@ -45,7 +47,8 @@ pytest.register_assert_rewrite(*HELPERS.difference(sys.modules))
 INTEGRATION_FIXTURES = {"browser", "host", "site"}
 """They start processes."""
 
-NOT_FAST = re.compile(rb"^pytestmark = .*pytest\.mark\.(integration|slow|compatibility|chaos)\b", re.MULTILINE)
+NOT_FAST = {"integration", "slow", "compatibility", "chaos", "release_only"}
+TAKES_SHORTCUTS = os.environ.get("SQLQUEUE_TEST_REUSE") != "0"
 
 SERVERS = pytest.StashKey[Servers]()
 FIRST = pytest.StashKey[str | None]()
@@ -70,7 +73,7 @@ def pytest_configure(config: pytest.Config) -> None:
         os.environ.update({"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": os.devnull})
     selected = names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES))
     told: dict[str, str] = getattr(config, "workerinput", {})
-    servers = Servers(os.environ, told.get("servers"), root=os.environ.get("PYTEST_DEBUG_TEMPROOT"))
+    servers = Servers(os.environ, told.get("servers"), root=os.environ.get("PYTEST_DEBUG_TEMPROOT"), cheap_logins=TAKES_SHORTCUTS)
     config.stash[SERVERS] = servers
     config.stash[FIRST] = next((name for name in selected if not servers.missing(name)), None)
     config.add_cleanup(servers.close)
@@ -83,10 +86,17 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    """Half of the time tests wait for a server, a lock or a process."""
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
+    if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
+        return None  # xdist reads it
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return min(2 * cores, 8)  # each process may start servers of its own
+    # Outside the core, tests wait for a server, a lock or a process half of the time.
+    processes = cores if config.getoption("markexpr") == "core" else 2 * cores
+    return min(processes, 8)  # each process may start servers of its own
+
+
+def pytest_report_header() -> list[str]:
+    return [f"{name}={os.environ[name]}" for name in ("SQLQUEUE_TEST_TURN", "SQLQUEUE_TEST_PART") if os.environ.get(name)]
 
 
 @pytest.hookimpl(optionalhook=True)  # of pytest-xdist, which runs the tests in several processes
@@ -104,9 +114,10 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Plain `nox` does not import modules whose tests it would all deselect."""
-    is_fast_suite = config.getoption("markexpr") == "not integration and not chaos and not nightly and not compatibility"
-    return True if is_fast_suite and collection_path.match("test_*.py") and NOT_FAST.search(collection_path.read_bytes()) else None
+    """Plain `nox` does not import the modules outside the core."""
+    if config.getoption("markexpr") != "core" or not collection_path.match("test_*.py"):
+        return None
+    return None if is_in_core(collection_path.relative_to(config.rootpath).as_posix()) else True
 
 
 @pytest.hookimpl(wrapper=True)
@@ -124,9 +135,27 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.nodeid.partition("::")[0])  # all processes must have the same order
-    for item in left_out(items):
-        item.add_marker(pytest.mark.nightly)
+    repeats_failures = config.getoption("lf", False) and config.cache.get("cache/lastfailed", None)
+    if not repeats_failures:  # a failed case is repeated whatever the turn
+        leave_to_release(items)
+    if part := os.environ.get("SQLQUEUE_TEST_PART"):
+        items[:] = [item for item in items if is_in_part(item.nodeid, part)]
     yield
+
+
+def leave_to_release(items: list[pytest.Item]) -> None:
+    for item in left_out(items):
+        item.add_marker(pytest.mark.release_only)
+    if turn := os.environ.get("SQLQUEUE_TEST_TURN"):
+        candidates = {
+            item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & {"release_only", "skip"}
+        }
+        for node_id in out_of_turn(candidates, int(turn)):
+            candidates[node_id].add_marker(pytest.mark.release_only)
+
+
+def marks_of(item: pytest.Item) -> set[str]:
+    return {mark.name for mark in item.iter_markers()}
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -150,14 +179,16 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    marks = {mark.name for mark in item.iter_markers()}
+    marks = marks_of(item)
     server = item.callspec.params["server"] if "server" in item.fixturenames else None
     name = server[0] if isinstance(server, tuple) else None  # else it runs on none
     if (server is not None and name != "sqlite") or "slow" in marks or not INTEGRATION_FIXTURES.isdisjoint(item.fixturenames):
         item.add_marker(pytest.mark.integration)
+    elif is_in_core(item.nodeid) and not marks & NOT_FAST:
+        item.add_marker(pytest.mark.core)
     # A test that is not restricted has a run on the first database, so none drops out of the gate.
     if name and "any_database" in marks and not marks & {"databases", "every_database"} and name != item.config.stash[FIRST]:
-        item.add_marker(pytest.mark.nightly)
+        item.add_marker(pytest.mark.release_only)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -235,6 +266,23 @@ def closed_engines() -> Iterator[set[Engine]]:
             engine.dispose()
 
 
+@pytest.fixture(autouse=True)
+def stopped_workers(closed_engines: set[Engine]) -> Iterator[None]:
+    """A worker that outlives its test fails that test, and is stopped: it would take the jobs of later tests, and write into their logs."""
+    from tests.support.internals import on_worker_start, request_stop
+    from tests.support.workers import eventually
+
+    workers: WeakSet[Worker] = WeakSet()
+    with pytest.MonkeyPatch.context() as patch:
+        on_worker_start(patch, workers.add)
+        yield
+    leaked = [worker for worker in workers if not worker.status.startswith(("stopped", "stopping"))]
+    for worker in workers:
+        request_stop(worker, "the test has ended", abort=True)
+    eventually(lambda: all(worker.status.startswith("stopped") for worker in workers), "the workers of the test have stopped")
+    assert not leaked, f"the test left {len(leaked)} worker(s) running"
+
+
 @pytest.fixture(scope="session")
 def reuse() -> Reuse:
     from tests.support.reuse import Reuse
@@ -244,7 +292,7 @@ def reuse() -> Reuse:
 
 @pytest.fixture(autouse=True)
 def reused(request: pytest.FixtureRequest, reuse: Reuse) -> Iterator[None]:
-    is_off = os.environ.get("SQLQUEUE_TEST_REUSE") == "0" or request.node.get_closest_marker("no_reuse")
+    is_off = not TAKES_SHORTCUTS or request.node.get_closest_marker("no_reuse")
     with nullcontext() if is_off else reuse.in_test(patches="monkeypatch" in request.fixturenames):
         yield
 

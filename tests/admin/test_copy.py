@@ -89,7 +89,7 @@ def test_a_copied_queue_goes_on_where_the_old_one_was(old: Queue, url: str, fres
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [20_000, pytest.param(100_000, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("count", [20_000, pytest.param(100_000, marks=pytest.mark.release_only)])
 def test_a_copy_that_is_killed_goes_on(old: Queue, url: str, fresh_database: Database, count: int) -> None:
     fill(old, count)
     target = fresh_database.url

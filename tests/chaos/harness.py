@@ -464,6 +464,8 @@ def main() -> int:
     parser.add_argument("--network", action="store_true", help="cut workers and connections off silently, and disturb nothing else")
     parser.add_argument("--engines", default=",".join(ENGINES), metavar="KIND,…", help="with --network: whose engines the workers use")
     options = parser.parse_args()
+    if not options.url:  # as in conftest.py: PyMySQL would load the machine's certificates for each connection
+        os.environ.update({"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": os.devnull})
     databases = options.database.split(",")
     if unknown := set(databases) - set(PLACES):
         parser.error(f"--database: there is no {', '.join(sorted(unknown))}; known are {', '.join(PLACES)}")

@@ -8,5 +8,5 @@ from tests.support.releases import RELEASES
 
 CASES = [pytest.param(name, marks=[pytest.mark.any_database] if name in list(RELEASES)[1:-1] else []) for name in RELEASES]
 """The first release goes through every migration, and the last is the one that runs beside today's code: both stay on all databases."""
-LAST_IN_GATE = [*(pytest.param(name, marks=pytest.mark.nightly) for name in list(RELEASES)[1:-1]), list(RELEASES)[-1]]
+LAST_IN_GATE = [*(pytest.param(name, marks=pytest.mark.release_only) for name in list(RELEASES)[1:-1]), list(RELEASES)[-1]]
 """The releases that can run beside today's code. In the gate, the rolling upgrade covers the earlier ones."""

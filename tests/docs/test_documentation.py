@@ -114,7 +114,8 @@ def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     demo, tests = lines(blocks("README.md", "sh")[0])
     assert demo == "python3 -m venv .venv && .venv/bin/pip install -q . nox uv && .venv/bin/sqlqueue demo"
     assert tests == ".venv/bin/nox"
-    assert f"{tests} &> >(tee $log) || failed+=(tests)" in lines((ROOT / ".ci/run").read_text())
+    assert f"{demo} || exit\n  {tests} " in (ROOT / ".ci/readme").read_text()
+    assert "\nstep readme .ci/readme " in (ROOT / ".ci/run").read_text()
 
 
 def test_the_install_page_lists_every_extra_and_pages_install_no_other() -> None:

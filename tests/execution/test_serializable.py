@@ -59,7 +59,7 @@ def test_the_handler_keeps_its_planner_settings(queue):
     assert seen == ["1", "2"]
 
 
-@pytest.mark.parametrize("count", [2, pytest.param(30, marks=[pytest.mark.slow, pytest.mark.nightly])])
+@pytest.mark.parametrize("count", [2, pytest.param(30, marks=[pytest.mark.slow, pytest.mark.release_only])])
 def test_unrelated_jobs_with_checkpoints_do_not_conflict(queue, engine, count):
     together = threading.Barrier(2, timeout=5)
 

@@ -23,7 +23,7 @@ def simulate(fresh_database: Database, tmp_path: Path, request: pytest.FixtureRe
             world.run()
         except Exception as error:
             (file := tmp_path / "trace.txt").write_text("\n".join(trace := world.scheduler.trace), encoding="utf-8")
-            replay = f"SQLQUEUE_TEST_SEED={seed} SQLQUEUE_TEST_DATABASES={fresh_database.name} pytest {request.path} -m nightly"
+            replay = f"SQLQUEUE_TEST_SEED={seed} SQLQUEUE_TEST_DATABASES={fresh_database.name} pytest {request.path} -m release_only"
             error.add_note("\n".join(["", trace[0], "…", *trace[-TAIL:], "", f"The whole trace: {file}", f"Replay seed {seed}: {replay}"]))
             raise
         return world

@@ -250,7 +250,7 @@ def test_chunks_keep_the_guarantees_of_single_jobs(queue: Queue, engine: Engine)
     explore(App(queue, engine), "fixed 0", operations=8)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_chunks_keep_the_guarantees_in_many_runs(queue: Queue, engine: Engine) -> None:
     app, start = App(queue, engine), os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
     print(f"SQLQUEUE_TEST_SEED={start}")

@@ -472,7 +472,7 @@ def _counts(queue: str, jobs: Iterable[Job]) -> tuple[str, int, int, int, int]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("runs", [12, pytest.param(25, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("runs", [12, pytest.param(25, marks=pytest.mark.release_only)])
 def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine, runs: int) -> None:
     looking = engine.execution_options(isolation_level="AUTOCOMMIT")
     handlers = Handlers(engine.url.render_as_string(hide_password=False))

@@ -22,14 +22,14 @@ from tests.support.simulation.world import TAIL
 ROUND = len(FAULTS) + 1
 """So many consecutive seeds have each fault once."""
 GATE_SEEDS = {"postgresql": range(2 * ROUND), "mariadb": range(3 * ROUND, 4 * ROUND)}
-NIGHTLY_SEEDS = 8 * ROUND
+RELEASE_SEEDS = 8 * ROUND
 SIZE = 8
 MAX_SLOWDOWN = 1.5
 """A fleet's median wait, as a multiple of one worker's."""
 MAX_POLL_FACTOR = 2.5
 """The same for its polls. Each worker adds a poll a second, which makes up for a named worker that is dead."""
 
-nightly = partial(pytest.param, marks=pytest.mark.nightly)
+release_only = partial(pytest.param, marks=pytest.mark.release_only)
 
 
 @pytest.fixture
@@ -108,23 +108,23 @@ def test_an_idle_worker_starts_each_job_whatever_happens_to_the_others(run, serv
     assert [situation for situation in (*FAULTS, "burst") if not reached[situation]] == []
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_an_idle_worker_starts_each_job_with_new_seeds(run):
     if given := os.environ.get("SQLQUEUE_TEST_SEED"):
         run(seed=int(given, 10 if given.isdigit() else 16))
     else:
         first = secrets.randbits(32)
-        check_seeds(run, range(first, first + NIGHTLY_SEEDS))
+        check_seeds(run, range(first, first + RELEASE_SEEDS))
 
 
 @pytest.mark.slow
 @pytest.mark.databases("sqlite", "postgresql", "mariadb")
-@pytest.mark.parametrize("kind", [KINDS[0], *map(nightly, KINDS[1:])])
+@pytest.mark.parametrize("kind", [KINDS[0], *map(release_only, KINDS[1:])])
 def test_a_fleet_is_as_prompt_as_one_worker_and_polls_little_more(run, kind):
     check_like_one_worker(run, kind)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.parametrize("kind", ["plain", "delayed"])
 def test_a_fleet_without_notifications_is_as_prompt_as_one_worker(run, kind):
     check_like_one_worker(run, kind, notify=False)
@@ -146,7 +146,7 @@ def test_notified_workers_stay_prompt(run, check):
     check(run)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite", "mysql", "mariadb")
 def test_polling_workers_stay_prompt(run):
     check_last_idle_worker(run, "full")
@@ -157,12 +157,12 @@ def test_polling_workers_stay_prompt(run):
 
 @pytest.mark.slow
 @pytest.mark.databases("postgresql", "mariadb")
-@pytest.mark.parametrize("irregularity", [pytest.param(0, id="regular"), nightly(0.5, id="irregular")])
+@pytest.mark.parametrize("irregularity", [pytest.param(0, id="regular"), release_only(0.5, id="irregular")])
 def test_long_jobs_spread_evenly(run, irregularity):
     check_spread(run, irregularity)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_a_fleet_sweeps_about_as_often_as_one_worker(run):
     check_sweeps(run)
 
@@ -225,7 +225,7 @@ PLANTED = {
 """What is replaced, the check that has to notice it, and its message."""
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("fault", PLANTED)
 def test_the_checks_notice_faults_in_a_fleet(run, monkeypatch, fault):

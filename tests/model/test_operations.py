@@ -47,12 +47,12 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("runs", [3, pytest.param(6, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("runs", [3, pytest.param(6, marks=pytest.mark.release_only)])
 def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None], runs: int) -> None:
     explore("fixed", runs=runs, operations=10)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.parametrize("part", range(8))  # each stays below the time after which a test counts as hung
 def test_many_long_runs_keep_the_guarantees(explore: Callable[..., None], part: int) -> None:
     start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)

@@ -18,7 +18,7 @@ from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
 
 SEEDS = {"sqlite": 0, "postgresql": 150, "mysql": 300, "mariadb": 450}
 """The first one on each database."""
-MAX_SEEDS, NIGHTLY_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
+MAX_SEEDS, RELEASE_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
 MAIN_SITUATIONS = (
     *("permit by priority", "permit by turn", "skipped waiter", "two permits after a wait", "full chunk", "permit by worker"),
     *("start after a pause", "start after a deploy", "waiter removed by cancel", "death"),
@@ -62,19 +62,19 @@ def test_permits_and_replacements_keep_the_guarantees_on_each_server(simulate, s
     simulate_until(["replacement"], simulate, islice(seeds_of("replacements", SEEDS[server.name]), 5))
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_permits_and_replacements_keep_the_guarantees_in_all_situations(simulate, server):
     simulate_until(SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS))
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_permits_and_replacements_keep_the_guarantees_with_new_seeds(simulate):
     given, first = os.environ.get("SQLQUEUE_TEST_SEED"), secrets.randbits(32)
-    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + NIGHTLY_SEEDS):
+    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + RELEASE_SEEDS):
         simulate(seed, PermitWorld)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite")
 def test_a_seed_with_permits_replays_exactly(simulate):
     def trace():
@@ -136,7 +136,7 @@ GATE_FAULTS = ("waiters ignore priorities", "a replacement does not wait")
 
 @pytest.mark.slow
 @pytest.mark.databases("sqlite")
-@pytest.mark.parametrize("fault", [pytest.param(name, marks=() if name in GATE_FAULTS else pytest.mark.nightly) for name in FAULTS])
+@pytest.mark.parametrize("fault", [pytest.param(name, marks=() if name in GATE_FAULTS else pytest.mark.release_only) for name in FAULTS])
 def test_the_checks_notice_faults_in_permits_and_replacements(simulate, monkeypatch, fault):
     scenario, target, replacement, complaint = FAULTS[fault]
     monkeypatch.setattr(target, replacement)

@@ -84,7 +84,7 @@ class Fleet:
 
 @pytest.mark.any_database
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 10))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release_only) for seed in range(1, 10))])
 def test_each_due_time_is_pushed_once_or_logged_as_skipped(queue, engine, observer, caplog, seed):
     caplog.set_level(logging.INFO, "sqlqueue")
     chance = random.Random(seed)

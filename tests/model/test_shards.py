@@ -91,7 +91,7 @@ def test_each_shard_keeps_the_guarantees_whatever_happens_on_the_others(database
         run(databases, f"fixed {server.name}", number, operations=6)
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.parametrize("part", range(8))  # each stays below the time after which a test counts as hung
 def test_many_long_runs_with_shards_keep_the_guarantees(databases: dict[str, Database], server: Server, part: int) -> None:
     start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)

@@ -17,14 +17,14 @@ from tests.support.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS,
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
 """About a minute's worth for each database."""
 GATE_SEEDS = 4
-"""So many of them run in the gate on a server. `nightly` runs them all."""
+"""So many of them run in the gate on a server. `nox -s release` runs them all."""
 MORE_SEEDS = 20
 """Any change to the worker changes what a seed does. The next ones are run for as long as a situation is missing."""
 KEYED = ("ordered", "limited")
 """The workloads that use the journal under an old snapshot."""
 JOURNAL_SEEDS = [seed for seed in OLD_SNAPSHOT_SEEDS if first_of(WORKLOADS, seed) in KEYED]
 GATE_JOURNAL_SEEDS = 2
-NIGHTLY_PARTS = 5
+RELEASE_PARTS = 5
 SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
     *("fair key", "weighted queue"),
@@ -69,7 +69,7 @@ FAULTS_IN_SERIES = {
 }
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("fault", FAULTS_IN_SERIES)
 def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
@@ -80,7 +80,7 @@ def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
             simulate(list(WORKLOADS).index("series") + round * (len(WORKLOADS) + 1))
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("postgresql")
 def test_the_checks_notice_when_two_jobs_share_a_kept_connection(simulate, monkeypatch):
     monkeypatch.setattr(keeping.KeepingPool, "take_kept", lambda pool, terms: pool._kept[-1][0] if pool._kept else None)
@@ -142,7 +142,7 @@ FAULTS_IN_TASKS = {
 }
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("fault", FAULTS_IN_TASKS)
 def test_the_checks_notice_faults_in_tasks(simulate, monkeypatch, fault):
@@ -164,7 +164,7 @@ def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
     pytest.fail("no seed has moved both an order key and a limit into the journal")
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("postgresql")
 def test_workers_keep_the_guarantees_under_an_old_snapshot_with_other_workloads(simulate):
     seeds = {*OLD_SNAPSHOT_SEEDS[:20], *JOURNAL_SEEDS[:8]}.difference(JOURNAL_SEEDS[:GATE_JOURNAL_SEEDS])
@@ -173,7 +173,7 @@ def test_workers_keep_the_guarantees_under_an_old_snapshot_with_other_workloads(
 
 @pytest.mark.slow
 @pytest.mark.any_database
-@pytest.mark.parametrize("seed", [22, pytest.param(TASK_SEEDS[1], marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("seed", [22, pytest.param(TASK_SEEDS[1], marks=pytest.mark.release_only)])
 def test_a_seed_replays_exactly(simulate, seed):
     def trace():
         return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
@@ -183,8 +183,8 @@ def test_a_seed_replays_exactly(simulate, seed):
     assert trace() == first
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("part", range(NIGHTLY_PARTS))
+@pytest.mark.release_only
+@pytest.mark.parametrize("part", range(RELEASE_PARTS))
 def test_workers_keep_the_guarantees_with_new_seeds(simulate, server, part):
     if given := os.environ.get("SQLQUEUE_TEST_SEED"):
         if part:

@@ -18,7 +18,7 @@ from tests.support.simulation.steps.world import FlowWorld
 
 SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
 """The first one on each database."""
-MAX_SEEDS, NIGHTLY_SEEDS = 40, 30
+MAX_SEEDS, RELEASE_SEEDS = 40, 30
 KINDS = ("write", "call", "sleep", "signal", "receive", "join")
 MAIN_SITUATIONS = ("done with steps", "try after a backoff", "steps at once", "receive: returned", "forgotten write")
 MAIN_SITUATIONS += ("short sleep", "run with a changed argument")
@@ -57,12 +57,12 @@ def test_jobs_with_steps_keep_the_guarantees(simulate, server):
     simulate_until(MAIN_SITUATIONS, simulate, SEEDS[server.name] + 1, stride=4)  # each of these seeds has operators
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_jobs_with_steps_keep_the_guarantees_in_all_situations(simulate, server):
     simulate_until(SITUATIONS, simulate, SEEDS[server.name])
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite")
 def test_a_seed_with_async_handlers_replays_exactly(simulate):
     first = simulate(5, FlowWorld)
@@ -70,10 +70,10 @@ def test_a_seed_with_async_handlers_replays_exactly(simulate):
     assert simulate(5, FlowWorld).scheduler.trace == first.scheduler.trace
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_jobs_with_steps_keep_the_guarantees_with_new_seeds(simulate):
     given, first = os.environ.get("SQLQUEUE_TEST_SEED"), secrets.randbits(32)
-    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + NIGHTLY_SEEDS):
+    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + RELEASE_SEEDS):
         simulate(seed, FlowWorld)
 
 
@@ -148,7 +148,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_checks_notice_faults_in_steps(simulate, monkeypatch, fault):

@@ -1,5 +1,5 @@
 """
-`celery worker` on sqlqueue. Nightly, the same assertions run on Celery's own worker with Redis.
+`celery worker` on sqlqueue. Before a release, the same assertions run on Celery's own worker with Redis.
 """
 
 import json
@@ -21,7 +21,7 @@ from tests.support.workers import eventually
 pytestmark = [pytest.mark.integration, pytest.mark.databases("sqlite")]
 
 MODULE = "tests.processes.celery_shop"
-with_control = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=pytest.mark.nightly)], indirect=True)
+with_control = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=pytest.mark.release_only)], indirect=True)
 
 
 def needs(setting):

@@ -179,7 +179,7 @@ def test_the_handler_hears_of_a_lost_lease(host: Host, shop: Queue, observer: En
 
 
 @on_sqlite
-@pytest.mark.nightly
+@pytest.mark.release_only
 def test_the_handler_hears_of_a_lease_that_its_frozen_worker_cannot_renew(host: Host) -> None:
     host.push("watch_lease")
     worker = host.work("--isolated --lease 3")

@@ -122,7 +122,7 @@ def test_a_message_that_breaks_the_connection_holds_up_only_its_key(queue, obser
     assert [row["attempts"] for row in jobs(observer, queue)] == [0, 0]
 
 
-@pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.release_only)])
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
 def test_exactly_the_bad_messages_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, share, count):
     caplog.set_level("CRITICAL", "sqlqueue")

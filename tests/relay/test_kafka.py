@@ -222,7 +222,7 @@ def test_a_tombstone_has_no_value_and_each_record_has_the_time_of_its_push(queue
     assert times == [*pushed[:3], datetime.fromisoformat("2001-01-01")]
 
 
-@pytest.mark.nightly
+@pytest.mark.release_only
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
 def test_exactly_the_bad_ones_of_many_messages_fail_across_an_outage(queue, observer, cluster, caplog, share):
     count, draw = 20_000, random.Random(7)

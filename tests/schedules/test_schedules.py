@@ -127,7 +127,7 @@ def test_the_next_time_is_always_later() -> None:
 
 @pytest.mark.any_database
 @pytest.mark.slow
-@pytest.mark.parametrize("days", [60, pytest.param(730, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("days", [60, pytest.param(730, marks=pytest.mark.release_only)])
 def test_each_due_time_pushes_one_job_also_when_clocks_change(queue: Queue, database: Database, observer: Engine, days: int) -> None:
     """Four processes look at each moment, and one of them is killed."""
     start = datetime(2026, 2, 15, tzinfo=UTC)

@@ -91,7 +91,7 @@ def test_setting_it_again_keeps_its_pause_and_a_time_that_is_due(queue, report):
     assert (queue.schedules.get("s").paused, queue.schedules.get("s").next_at.month) == (True, 7)
 
 
-@pytest.mark.parametrize("count", [20, pytest.param(1600, marks=[pytest.mark.slow, pytest.mark.nightly])])
+@pytest.mark.parametrize("count", [20, pytest.param(1600, marks=[pytest.mark.slow, pytest.mark.release_only])])
 def test_workers_share_many_due_schedules_and_each_knows_its_job(queue, observer, report, count):
     with queue.begin() as session:
         for number in range(count):

@@ -148,7 +148,7 @@ from sqlqueue._worker.settler import Settler
 from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
-from sqlqueue._worker.worker import check_jobs, settings_of
+from sqlqueue._worker.worker import check_jobs, request_stop, settings_of
 from sqlqueue._workflows import nesting
 from sqlqueue.middleware import _asking as asking
 from sqlqueue.middleware.rate_limit import RateOfEachWorker
@@ -329,6 +329,7 @@ __all__ = [
     "renew_leases",
     "renewing",
     "report_cache",
+    "request_stop",
     "revocation_key",
     "revoke",
     "run_of",
@@ -582,3 +583,14 @@ def set_turnstile_wait(monkeypatch: pytest.MonkeyPatch, seconds: int, *, with_ke
     """Let a push on InnoDB wait so long for another one that is taking the same unique key."""
     monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT", seconds)
     monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT_WITH_KEYS", with_keys)
+
+
+def on_worker_start(monkeypatch: pytest.MonkeyPatch, action: Callable[[Worker], object]) -> None:
+    """Call a function with each worker that begins to run, in whichever way."""
+    begin = Worker._begin
+
+    def instead(worker: Worker, *arguments: Any, **options: Any) -> Any:
+        action(worker)
+        return begin(worker, *arguments, **options)
+
+    monkeypatch.setattr(Worker, "_begin", instead)

@@ -30,7 +30,7 @@ def left_out(items):
     tests = defaultdict(dict)
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}
-        is_candidate = "sampled" in marks and marks & {"integration", "compatibility"} and not marks & {"nightly", "skip"}
+        is_candidate = "sampled" in marks and marks & {"integration", "compatibility"} and not marks & {"release_only", "skip"}
         if is_candidate and hasattr(item, "callspec"):
             tests[item.nodeid.partition("[")[0]][tuple(item.callspec._idlist)] = item
     for name, cases in tests.items():

@@ -170,7 +170,9 @@ class Instance:
     stop_signal: ClassVar[signal.Signals] = signal.SIGTERM
     discard_signal: ClassVar[signal.Signals] = signal.SIGKILL
 
-    def __init__(self, program: Path, home: Path, watch: Callable[[int], None]) -> None:
+    def __init__(self, program: Path, home: Path, watch: Callable[[int], None], *, cheap_logins: bool = False) -> None:
+        self.cheap_logins = cheap_logins
+        """Without SCRAM and TLS, which cost more than the rest of a connection. Passwords are still checked."""
         self.program = program
         self.home = home
         self.data = home / "data"
@@ -271,7 +273,7 @@ class PostgreSQL(Instance):
                 "--locale=C",
                 f"--username={USER}",
                 f"--pwfile={password}",
-                "--auth=scram-sha-256",
+                "--auth=md5" if self.cheap_logins else "--auth=scram-sha-256",
                 f"--pgdata={self.data}",
             ]
         )
@@ -328,6 +330,7 @@ class MySQL(Instance):
             f"--init-file={self.home}/users.sql",
             "--max-connections=600",
             "--default-time-zone=+05:30",
+            *(["--tls-version="] if self.cheap_logins and self.name == "mysql" else []),
         ]
 
     def beginning(self, program: str) -> list[str]:
@@ -492,7 +495,10 @@ class Servers:
     that the others are told of.
     """
 
-    def __init__(self, environ: Mapping[str, str], started_by_another: str | None = None, *, root: str | None = None) -> None:
+    def __init__(
+        self, environ: Mapping[str, str], started_by_another: str | None = None, *, root: str | None = None, cheap_logins: bool = False
+    ) -> None:
+        self.cheap_logins = cheap_logins
         self.environ = environ
         self.started_by_another = Path(started_by_another) if started_by_another else None
         self.folder = Path(tempfile.mkdtemp(prefix="sqlqueue-tests-", dir=root))
@@ -576,7 +582,7 @@ class Servers:
     def _start(self, name: str) -> Server:
         program = find_program(name)
         assert program is not None, self.missing(name)
-        instance = INSTANCES[name](program, self.folder / name, self.guardian.watch)
+        instance = INSTANCES[name](program, self.folder / name, self.guardian.watch, cheap_logins=self.cheap_logins)
         instance.start()
         return Server(name, instance.url, instance)
 

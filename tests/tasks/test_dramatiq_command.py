@@ -25,10 +25,10 @@ from tests.support.workers import PATIENCE, eventually, jobs, make_due
 
 pytestmark = [pytest.mark.databases("sqlite"), pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
-nightly = pytest.mark.nightly
-on_both = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=nightly)], indirect=True)
-SPAWNING = pytest.param("dramatiq --use-spawn", marks=nightly)
-COMMANDS = ["dramatiq", SPAWNING, pytest.param("dramatiq-gevent", marks=nightly)]
+release_only = pytest.mark.release_only
+on_both = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=release_only)], indirect=True)
+SPAWNING = pytest.param("dramatiq --use-spawn", marks=release_only)
+COMMANDS = ["dramatiq", SPAWNING, pytest.param("dramatiq-gevent", marks=release_only)]
 
 
 class Shop:
@@ -151,7 +151,7 @@ def test_turns_a_later_queue_a_reload_and_the_shutdown_timeout(shop):
     assert main.wait(PATIENCE) == 0
 
 
-@nightly
+@release_only
 @on_both
 def test_the_middleware_prometheus(shop):
     port, files = free_port(), str(shop.folder / "metrics")
@@ -220,13 +220,13 @@ def test_an_error_of_the_worker_ends_the_command(shop):
     assert shop.noted("after_worker_shutdown")
 
 
-@nightly
+@release_only
 def test_stop_when_empty_is_refused_with_several_processes(shop):
     assert shop.start("dramatiq shop -p 2", "--stop-when-empty").wait(PATIENCE) == 1
     assert "needs --processes 1" in shop.read()
 
 
-@nightly
+@release_only
 def test_a_second_signal_returns_the_running_message(shop, queue, observer):
     shop.send("hold")
     main = shop.start("dramatiq shop -p 1")
@@ -240,7 +240,7 @@ def test_a_second_signal_returns_the_running_message(shop, queue, observer):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-@pytest.mark.parametrize("victim", ["main", pytest.param("worker", marks=nightly)])
+@pytest.mark.parametrize("victim", ["main", pytest.param("worker", marks=release_only)])
 def test_a_kill_loses_no_message_and_leaves_no_process(shop, queue, observer, victim, command):
     main = shop.start(f"{command} shop -p 2 --worker-shutdown-timeout 100", "--lease 3")
     shop.await_notes("fork")
@@ -255,7 +255,7 @@ def test_a_kill_loses_no_message_and_leaves_no_process(shop, queue, observer, vi
     shop.await_notes("finished")
 
 
-@nightly
+@release_only
 def test_a_kill_spares_what_a_start_script_has_started(shop):
     (shop.folder / "start.sh").write_text(f"sleep 600 & echo $! > pid; exec {sys.executable} -m dramatiq shop -p 1")
     main = shop.start("/bin/sh start.sh")
@@ -266,7 +266,7 @@ def test_a_kill_spares_what_a_start_script_has_started(shop):
     eventually(lambda: living_in_group(main.pid) == shop.read("pid").split())
 
 
-@nightly
+@release_only
 def test_sqlqueue_work_runs_actors_in_forked_children_and_names_its_differences(shop):
     shop.send("awaiting")
     shop.send("hold", time_limit=200)

@@ -143,7 +143,7 @@ class ForwardedLine(Line):
         super().assert_nothing_is_left()
 
 
-# `WithoutOverlapping` sends the statements of `limit`, so only the nightly run needs it on every database.
+# `WithoutOverlapping` sends the statements of `limit`, so only a release needs it on every database.
 @pytest.mark.parametrize(
     "variant", [pytest.param(name, marks=pytest.mark.any_database) if name == "WithoutOverlapping" else name for name in VARIANTS]
 )

@@ -1,0 +1,70 @@
+"""
+Which cases run at which level: `nox` runs the core, the gate gives most tests one server in turn, and a release runs everything.
+"""
+
+import re
+import zlib
+from collections import defaultdict
+from fnmatch import fnmatch
+from functools import cache
+
+DATABASE = re.compile(r"\b(sqlite|postgresql|mysql|mariadb)\b")
+
+CORE = ("acceptance/test_defining_uses.py", "jobs/*", "producer/*", "consumer/*", "worker/*", "execution/*", "lifecycle/*")
+"""The way of a job from its push to its end."""
+
+ON_EVERY_SERVER = (
+    "consumer/test_claim*",
+    "consumer/test_settle*",
+    "*/test_conflicts.py",
+    "*_cursor.py",
+    "worker/test_worker_leases.py",
+    "producer/test_push_transactions.py",
+    "database/test_dialects.py",
+    "database/test_tables.py",
+    "costs/*",
+    "statements/*",
+)
+"""The files about claims, settlements and the SQL that differs."""
+
+LOCK_OR_RACE = re.compile(r"_((dead|un)?lock(s|ed|ing)?|races?|racing)(_|\b)")
+"""A file or a test with one of these words in its name stays on every server too."""
+
+
+@cache
+def is_among(file, patterns):
+    return any(fnmatch(file, f"tests/{pattern}") for pattern in patterns)
+
+
+def is_in_core(node_id):
+    return is_among(node_id.partition("::")[0], CORE)
+
+
+def stays_on_every_server(test):
+    return is_among(test.partition("::")[0], ON_EVERY_SERVER) or LOCK_OR_RACE.search(test) is not None
+
+
+def number_of(name):
+    """Unlike `hash`, it is the same in every process."""
+    return zlib.crc32(name.encode())
+
+
+def out_of_turn(node_ids, turn):
+    """Of the cases that differ only in their server, all but one. Any three consecutive turns run every case."""
+    alike = defaultdict(list)
+    for node_id in sorted(node_ids):
+        test, _, parameters = node_id.partition("[")
+        database = DATABASE.search(parameters)
+        if database and database[0] != "sqlite" and not stays_on_every_server(test):
+            alike[test + DATABASE.sub("", parameters, count=1)].append(node_id)
+    waiting = set()
+    for name, cases in alike.items():
+        chosen = cases[(number_of(name) + turn) % len(cases)]
+        waiting.update(case for case in cases if case != chosen)
+    return waiting
+
+
+def is_in_part(node_id, part):
+    """Whether a case belongs to a part such as "2/5"."""
+    number, count = map(int, part.split("/"))
+    return number_of(node_id) % count == number - 1

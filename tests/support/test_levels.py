@@ -1,0 +1,70 @@
+import os
+import subprocess
+import sys
+from collections import Counter
+
+import pytest
+
+from tests.support.levels import CORE, ON_EVERY_SERVER, is_among, is_in_part, out_of_turn
+from tests.support.paths import ROOT
+from tests.support.servers import NAMES
+
+
+def cases_of(test, databases=NAMES):
+    return {f"tests/{test}[mail-{database}-{value}]" for database in databases for value in range(20)}
+
+
+@pytest.mark.parametrize("databases", [NAMES, ("sqlite", "mysql", "mariadb"), ("sqlite", "postgresql")])
+def test_a_turn_has_sqlite_and_one_server_for_each_case_and_three_turns_have_everything(databases):
+    test = "admin/test_failed.py::test_a_blocked_clock_leaves_traces"
+    cases = cases_of(test, databases)
+    turns = [cases - out_of_turn(cases, turn) for turn in (7, 8, 9)]
+    for running in turns:
+        assert running >= cases_of(test, ["sqlite"])
+        assert list(Counter(case.rpartition("-")[2] for case in running).values()) == [2] * 20
+    assert set.union(*turns) == cases
+
+
+@pytest.mark.parametrize(
+    "test", ["consumer/test_claim.py::test_it", "unique/test_unique_races.py::test_it", "steps/test_joins.py::test_it_skips_a_locked_row"]
+)
+def test_claims_locks_and_races_wait_for_no_turn(test):
+    assert out_of_turn(cases_of(test), 0) == set()
+
+
+def test_each_case_is_in_exactly_one_part():
+    cases = cases_of("admin/test_failed.py::test_it")
+    assert sorted(case for part in ("1/3", "2/3", "3/3") for case in cases if is_in_part(case, part)) == sorted(cases)
+
+
+def test_every_pattern_names_a_file():
+    files = [path.relative_to(ROOT).as_posix() for path in (ROOT / "tests").rglob("test_*.py")]
+    assert [pattern for pattern in CORE + ON_EVERY_SERVER if not any(is_among(file, (pattern,)) for file in files)] == []
+
+
+LEAKING = """
+from sqlqueue import Worker
+
+workers = []
+
+def test_leak(queue):
+    workers.append(Worker(queue))
+    workers[0].start()
+
+def test_next():
+    assert workers[0].status.startswith("stopped")
+"""
+
+
+@pytest.mark.integration
+def test_a_run_takes_the_number_of_processes_from_the_environment_and_blames_a_leak_on_its_own_test(tmp_path):
+    (tmp_path / "test_leaking.py").write_text(LEAKING)
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "SQLQUEUE_"))}
+    environment |= {"PYTEST_XDIST_AUTO_NUM_WORKERS": "1", "SQLQUEUE_TEST_DATABASES": "sqlite"}
+    options = ["-c", "pyproject.toml", "-p", "tests.conftest", "-n", "auto", "-o", f"cache_dir={tmp_path}/cache"]
+    command = [sys.executable, "-m", "pytest", *options, f"--basetemp={tmp_path}/temp", tmp_path / "test_leaking.py"]
+    output = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False).stdout
+    assert "1 worker [2 items]" in output
+    assert "ERROR at teardown of test_leak" in output
+    assert "the test left 1 worker(s) running" in output
+    assert "2 passed, 1 error" in output
