@@ -19,13 +19,16 @@ ON_EVERY_SERVER = (
     "*/test_conflicts.py",
     "*_cursor.py",
     "worker/test_worker_leases.py",
+    "acceptance/test_workers.py",
+    "model/test_simulation.py",
+    "model/test_permits.py",
     "producer/test_push_transactions.py",
     "database/test_dialects.py",
     "database/test_tables.py",
     "costs/*",
     "statements/*",
 )
-"""The files about claims, settlements and the SQL that differs."""
+"""The files about claims, settlements, racing workers and the SQL that differs."""
 
 LOCK_OR_RACE = re.compile(r"_((dead|un)?lock(s|ed|ing)?|races?|racing)(_|\b)")
 """A file or a test with one of these words in its name stays on every server too."""
