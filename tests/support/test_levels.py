@@ -1,4 +1,5 @@
 import os
+import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -59,9 +60,10 @@ def test_next():
 @pytest.mark.integration
 def test_a_run_takes_the_number_of_processes_from_the_environment_and_blames_a_leak_on_its_own_test(tmp_path):
     (tmp_path / "test_leaking.py").write_text(LEAKING)
+    shutil.copy(ROOT / "tests/conftest.py", tmp_path)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "SQLQUEUE_"))}
     environment |= {"PYTEST_XDIST_AUTO_NUM_WORKERS": "1", "SQLQUEUE_TEST_DATABASES": "sqlite"}
-    options = ["-c", "pyproject.toml", "-p", "tests.conftest", "-n", "auto", "-o", f"cache_dir={tmp_path}/cache"]
+    options = ["-c", "pyproject.toml", "-n", "auto", "-o", f"cache_dir={tmp_path}/cache"]
     command = [sys.executable, "-m", "pytest", *options, f"--basetemp={tmp_path}/temp", tmp_path / "test_leaking.py"]
     output = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False).stdout
     assert "1 worker [2 items]" in output
