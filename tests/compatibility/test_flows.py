@@ -4,9 +4,12 @@ Suspended and parked jobs, stored errors, signals, mailboxes and tasks pass betw
 
 import pytest
 
+from sqlqueue import migrations
 from tests.support.releases import TODAY, releases_since
 
 CASES = [(program, name) for program, first in {"flows": "0.5", "waiters": "0.6"}.items() for name in releases_since(first)]
+TABLES = ["new tables"] if migrations.VERSION == 4 else ["old tables", "new tables"]
+"""These releases have version 4 of the tables. Until there is a later one, both cases are the same."""
 pytestmark = [pytest.mark.compatibility, pytest.mark.parametrize(("program", "name"), CASES)]
 
 FILLED = {
@@ -57,7 +60,7 @@ FINISHED_WAITERS = {
 FINISHED = {"flows": FINISHED_FLOWS, "waiters": FINISHED_WAITERS}
 
 
-@pytest.mark.parametrize("tables", [pytest.param("old tables", marks=pytest.mark.any_database), "new tables"])
+@pytest.mark.parametrize("tables", TABLES)
 def test_today_finishes_what_a_release_has_begun(fresh_database, built, program, name, tables):
     url, release = fresh_database.url, built(name)
     release.sqlqueue("migrate", url=url)
@@ -68,7 +71,7 @@ def test_today_finishes_what_a_release_has_begun(fresh_database, built, program,
 
 
 @pytest.mark.any_database
-@pytest.mark.parametrize("tables", ["old tables", "new tables"])
+@pytest.mark.parametrize("tables", TABLES)
 def test_a_release_finishes_what_today_has_begun(fresh_database, built, program, name, tables):
     url, release = fresh_database.url, built(name)
     (TODAY if tables == "new tables" else release).sqlqueue("migrate", url=url)

@@ -4,6 +4,7 @@ A program that was written against a release keeps working.
 
 import re
 import shutil
+from functools import cache
 
 import griffe
 import pytest
@@ -31,10 +32,17 @@ EXEMPT = {
 REACHED = "import sqlqueue; q = sqlqueue.Queue(); print(*(f'{n}={type(v).__module__}.{type(v).__name__}' for n, v in vars(q).items()))"
 
 
+@cache  # each release is compared with today's code, which takes seconds to read
+def api_of(release):
+    """The package as griffe sees it, and the classes of a queue's attributes."""
+    package = griffe.load("sqlqueue", search_paths=[release.packages], try_relative_path=False)
+    return package, dict(pair.split("=") for pair in release.python("-c", REACHED).split())
+
+
 def api_breaks(old, new):
-    before, after = (griffe.load("sqlqueue", search_paths=[one.packages], try_relative_path=False) for one in (old, new))
+    before, old_parts = api_of(old)
+    after, new_parts = api_of(new)
     pairs = [(before, after)]
-    old_parts, new_parts = (dict(pair.split("=") for pair in one.python("-c", REACHED).split()) for one in (old, new))
     for name in old_parts.keys() & {"failed", "batches", "schedules", "headers"}:
         pairs.append((before[old_parts[name].removeprefix("sqlqueue.")], after[new_parts[name].removeprefix("sqlqueue.")]))
     found = {describe(one) for pair in pairs for one in griffe.find_breaking_changes(*pair) if matters(one, before)}
@@ -68,8 +76,13 @@ def describe(breakage):
     return f"{name}{parameter} {what}"
 
 
+@cache
+def surface_of(release):
+    return set(release.python("surface.py").splitlines())
+
+
 def missing_surface(old, new):
-    return sorted(set(old.python("surface.py").splitlines()) - set(new.python("surface.py").splitlines()))
+    return sorted(surface_of(old) - surface_of(new))
 
 
 def test_public_names_and_signatures_are_kept(release):
