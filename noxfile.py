@@ -80,6 +80,10 @@ def run_pytest(session: nox.Session, *arguments: str, **environment: str | None)
     session.run("pytest", "-o", f"cache_dir=.pytest_cache/{cache}", *arguments, *session.posargs, env=environment)
 
 
+def has_paths(session: nox.Session) -> bool:
+    return any(Path(argument).parts[:1] == ("tests",) for argument in session.posargs)
+
+
 def only_on(*databases: str) -> dict[str, str]:
     """The environment in which tests run on these databases, and fail if one is missing."""
     return dict.fromkeys(("SQLQUEUE_TEST_DATABASES", "SQLQUEUE_TEST_REQUIRE"), ",".join(databases))
@@ -89,8 +93,7 @@ def only_on(*databases: str) -> dict[str, str]:
 def tests(session: nox.Session) -> None:
     """The core and the four defining uses, on SQLite. With `-- tests/steps`, the fast tests of that folder."""
     install(session, "test")
-    has_paths = any(Path(argument).parts[:1] == ("tests",) for argument in session.posargs)
-    marks = f"not integration and {REGULAR}" if has_paths else "core"
+    marks = f"not integration and {REGULAR}" if has_paths(session) else "core"
     # The plugin of Hypothesis would parse all our modules in each process, though its tests are deselected.
     run_pytest(session, "-m", marks, "-p", "no:hypothesispytest", *IN_PARALLEL, **only_on("sqlite"))
 
@@ -182,7 +185,7 @@ def lowest(session: nox.Session) -> None:
     session.install("-e", ".[all]", *pins, "werkzeug<3", *nox.project.dependency_groups(PYPROJECT, "test"))
     # Old releases may use what a newer Python deprecates; that is not ours to fix.
     lenient = ("-W", "ignore::DeprecationWarning")
-    if session.posargs:
+    if has_paths(session):
         run_pytest(session, *lenient, SQLQUEUE_TEST_DATABASES="sqlite")
     else:
         run_pytest(session, *lenient, "-m", f"not slow and {REGULAR}", *SMOKE, SQLQUEUE_TEST_DATABASES="sqlite")
