@@ -237,12 +237,15 @@ def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(que
 
     with queue.begin() as session:
         queue.push_many(session, [record.options(ordered_by=key).bind(number) for number, key in enumerate(keys)])
+    failed = []
     for round in range(200):  # noqa: B007  # the handler reads it
         work_off(queue)
+        failed += failed_items(queue, observer)
+        queue.failed.forget(all=True)  # the clock would rewrite each of them in every round
         if not queue.find(limit=1):
             break
         Clock(queue).advance(3601)
     assert outage
-    assert failed_items(queue, observer) == sorted(bad)
+    assert sorted(failed) == sorted(bad)
     assert sorted(number for numbers in by_key.values() for number in numbers) == sorted(set(range(count)) - bad)
     assert all(numbers == sorted(numbers) for key, numbers in by_key.items() if key is not None)
