@@ -126,6 +126,7 @@ def wheel(session: nox.Session) -> None:
 def tests_on(database: str) -> None:
     @nox.session(name=f"tests-{database}")
     def tests_on_one(session: nox.Session) -> None:
+        """The tests of `tests` and `integration` on one database, which is required."""
         install(session, "test")
         run_pytest(session, *IN_PARALLEL, **only_on(database))
 

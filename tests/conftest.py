@@ -11,7 +11,7 @@ Three marks are added here, and CONTRIBUTING.md says which command runs them:
     core           A test of the folders in `levels.CORE` that is not `integration`.
     release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_TURN leaves out.
 
-SQLQUEUE_TEST_PART=2/5 runs the second fifth of the selected cases.
+SQLQUEUE_TEST_PART=2/5 runs the second of every five selected cases.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import re
 import shutil
 import sys
 from collections.abc import Generator, Iterator
@@ -31,7 +32,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import is_in_core, is_in_part, out_of_turn
+from tests.support.levels import in_part, is_in_core, out_of_turn
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -62,7 +63,17 @@ def names_in(variable: str, default: str = "") -> list[str]:
     return [name for name in NAMES if name in names]
 
 
+def check_turn_and_part() -> None:
+    if (turn := os.environ.get("SQLQUEUE_TEST_TURN")) and not turn.isdecimal():
+        pytest.exit(f"SQLQUEUE_TEST_TURN: expected a number such as 7, not {turn!r}", returncode=1)
+    if part := os.environ.get("SQLQUEUE_TEST_PART"):
+        numbers = re.fullmatch(r"(\d+)/(\d+)", part)
+        if not numbers or not 1 <= int(numbers[1]) <= int(numbers[2]):
+            pytest.exit(f"SQLQUEUE_TEST_PART: expected a part such as 2/5, not {part!r}", returncode=1)
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    check_turn_and_part()
     # Many tests start Python processes: where nothing keeps what was compiled, each of them compiles everything again.
     sys.dont_write_bytecode = False
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -136,11 +147,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.nodeid.partition("::")[0])  # all processes must have the same order
     repeats_failures = config.getoption("lf", False) and config.cache.get("cache/lastfailed", None)
-    if not repeats_failures:  # a failed case is repeated whatever the turn
+    if not repeats_failures:  # a failed case is repeated whatever the turn and the part
         leave_to_release(items)
-    if part := os.environ.get("SQLQUEUE_TEST_PART"):
-        items[:] = [item for item in items if is_in_part(item.nodeid, part)]
     yield
+    if (part := os.environ.get("SQLQUEUE_TEST_PART")) and not repeats_failures:
+        chosen = in_part([item.nodeid for item in items], *map(int, part.split("/")))
+        config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in chosen])
+        items[:] = [item for item in items if item.nodeid in chosen]
 
 
 def leave_to_release(items: list[pytest.Item]) -> None:

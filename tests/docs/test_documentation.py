@@ -118,6 +118,12 @@ def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     assert "\nstep readme .ci/readme " in (ROOT / ".ci/run").read_text()
 
 
+@pytest.mark.any_database
+def test_the_example_for_contributors_passes(queue) -> None:
+    [code] = blocks("CONTRIBUTING.md", "python")
+    execute(code, "CONTRIBUTING.md")["test_a_job_runs_after_its_commit"](queue)
+
+
 def test_the_install_page_lists_every_extra_and_pages_install_no_other() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     table = (ROOT / "docs/install.md").read_text().split("\n## Extras\n")[1].split("\n## ")[0]

@@ -67,7 +67,6 @@ def out_of_turn(node_ids, turn):
     return waiting
 
 
-def is_in_part(node_id, part):
-    """Whether a case belongs to a part such as "2/5"."""
-    number, count = map(int, part.split("/"))
-    return number_of(node_id) % count == number - 1
+def in_part(node_ids, number, count):
+    """The cases are dealt out in turn, so that each part gets its share of a slow test's cases. Numbers start at 1."""
+    return set(sorted(node_ids)[number - 1 :: count])

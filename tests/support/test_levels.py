@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import CORE, ON_EVERY_SERVER, is_among, is_in_part, out_of_turn
+from tests.support.levels import CORE, ON_EVERY_SERVER, in_part, is_among, out_of_turn
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -33,9 +33,12 @@ def test_claims_locks_and_races_wait_for_no_turn(test):
     assert out_of_turn(cases_of(test), 0) == set()
 
 
-def test_each_case_is_in_exactly_one_part():
-    cases = cases_of("admin/test_failed.py::test_it")
-    assert sorted(case for part in ("1/3", "2/3", "3/3") for case in cases if is_in_part(case, part)) == sorted(cases)
+def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly():
+    slow = cases_of("model/test_simulation.py::test_it")
+    cases = slow | cases_of("admin/test_failed.py::test_it")
+    parts = [in_part(cases, number, 7) for number in range(1, 8)]
+    assert sorted(case for part in parts for case in part) == sorted(cases)
+    assert {len(part & slow) for part in parts} == {11, 12}
 
 
 def test_every_pattern_names_a_file():
@@ -57,15 +60,33 @@ def test_next():
 """
 
 
+def run_module(folder, code, *options, **variables):
+    (folder / "test_module.py").write_text(code)
+    shutil.copy(ROOT / "tests/conftest.py", folder)
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "SQLQUEUE_"))}
+    environment |= {"SQLQUEUE_TEST_DATABASES": "sqlite", **variables}
+    options = [*options, "-c", "pyproject.toml", "-o", f"cache_dir={folder}/cache", f"--basetemp={folder}/temp"]
+    command = [sys.executable, "-m", "pytest", *options, folder / "test_module.py"]
+    result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+    return result.stdout + result.stderr
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("variable", "value"), [("SQLQUEUE_TEST_TURN", "abc"), ("SQLQUEUE_TEST_PART", "0/3")])
+def test_a_wrong_turn_or_part_is_refused(tmp_path, variable, value):
+    assert f"{variable}: expected" in run_module(tmp_path, "", **{variable: value})
+
+
+@pytest.mark.integration
+def test_a_part_repeats_its_failed_case(tmp_path):
+    code = "def test_a(): pass\ndef test_b(): assert False\ndef test_c(): pass\ndef test_d(): pass"
+    assert "1 failed, 1 passed, 2 deselected" in run_module(tmp_path, code, SQLQUEUE_TEST_PART="2/2")
+    assert "1 failed, 3 deselected" in run_module(tmp_path, code, "--lf", SQLQUEUE_TEST_PART="2/2")
+
+
 @pytest.mark.integration
 def test_a_run_takes_the_number_of_processes_from_the_environment_and_blames_a_leak_on_its_own_test(tmp_path):
-    (tmp_path / "test_leaking.py").write_text(LEAKING)
-    shutil.copy(ROOT / "tests/conftest.py", tmp_path)
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "SQLQUEUE_"))}
-    environment |= {"PYTEST_XDIST_AUTO_NUM_WORKERS": "1", "SQLQUEUE_TEST_DATABASES": "sqlite"}
-    options = ["-c", "pyproject.toml", "-n", "auto", "-o", f"cache_dir={tmp_path}/cache"]
-    command = [sys.executable, "-m", "pytest", *options, f"--basetemp={tmp_path}/temp", tmp_path / "test_leaking.py"]
-    output = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False).stdout
+    output = run_module(tmp_path, LEAKING, "-n", "auto", PYTEST_XDIST_AUTO_NUM_WORKERS="1")
     assert "1 worker [2 items]" in output
     assert "ERROR at teardown of test_leak" in output
     assert "the test left 1 worker(s) running" in output
