@@ -14,10 +14,18 @@ from tests.support.simulation.world import TAIL, World
 
 
 @pytest.fixture
-def simulate(fresh_database: Database, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Callable[..., World]]:
+def restart_hang_timer(request: pytest.FixtureRequest) -> Callable[[], None]:
+    """A test has dozens of runs. It counts as hung when one of them does not end."""
+    seconds = float(request.config.getini("faulthandler_timeout"))
+    return lambda: faulthandler.dump_traceback_later(seconds, exit=True, file=sys.__stderr__)
+
+
+@pytest.fixture
+def simulate(
+    fresh_database: Database, tmp_path: Path, request: pytest.FixtureRequest, restart_hang_timer: Callable[[], None]
+) -> Iterator[Callable[..., World]]:
     def simulate(seed: int, kind: type[World] = World) -> World:
-        # A test runs dozens of seeds. It counts as hung when one of them does not end.
-        faulthandler.dump_traceback_later(float(request.config.getini("faulthandler_timeout")), exit=True, file=sys.__stderr__)
+        restart_hang_timer()
         world = kind(tables, seed)
         try:
             world.run()

@@ -22,7 +22,7 @@ from tests.support.servers import Server
 
 
 @pytest.fixture
-def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
+def explore(server: Server, tmp_path: Path, restart_hang_timer: Callable[[], None]) -> Callable[..., None]:
     @contextmanager
     def new_system() -> Iterator[System]:
         with ExitStack() as stack:
@@ -34,11 +34,15 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
             stack.callback(system.reset)
             yield system
 
+    def new_machine(system: System, name: str) -> Everything:
+        restart_hang_timer()
+        return Everything(system, new_system, name)
+
     def explore(start: str, *, runs: int, operations: int) -> None:
         with new_system() as system:
             for number in range(math.ceil(runs / SETTINGS.max_examples)):
                 name = f"{start} {server.name} {number}"
-                machine = seed(name)(lambda name=name: Everything(system, new_system, name))
+                machine = seed(name)(lambda name=name: new_machine(system, name))
                 run_state_machine_as_test(
                     machine, settings=settings(SETTINGS, max_examples=min(runs, SETTINGS.max_examples), stateful_step_count=operations)
                 )
@@ -53,7 +57,7 @@ def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callab
 
 
 @pytest.mark.release_only
-@pytest.mark.parametrize("part", range(8))  # each stays below the time after which a test counts as hung
+@pytest.mark.parametrize("part", range(8))  # so that processes can share the work
 def test_many_long_runs_keep_the_guarantees(explore: Callable[..., None], part: int) -> None:
     start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
     print(f"SQLQUEUE_TEST_SEED={start}")

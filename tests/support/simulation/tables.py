@@ -70,6 +70,7 @@ class Tables:
         self._metadata = Queue(metadata=metadata).metadata
         self._metadata.create_all(connection)
         self._tables = {name.removeprefix("sqlqueue_"): table for name, table in self._metadata.tables.items()}
+        self._selects = {name: table.select() for name, table in self._tables.items()}
         self._controls = [row.name for row in self.all_of("controls")]
         self._queries = {Row: self._as_text("jobs", Row), FailedRow: self._as_text("failed_jobs", FailedRow)}
         if connection.dialect.name == "sqlite":
@@ -93,7 +94,7 @@ class Tables:
         return {row.id: row for row in rows}
 
     def all_of(self, table: str) -> list[Any]:
-        return list(self._connection.execute(self._tables[table].select()))
+        return list(self._connection.execute(self._selects[table]).all())
 
     def snapshot(self) -> dict[str, list[Any]]:
         return {table: self.all_of(table) for table in self}
