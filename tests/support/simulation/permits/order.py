@@ -35,8 +35,8 @@ def check_start(world: PermitWorld, call: Call) -> None:
         waiters = [one for one in waiters if one.parked_at < job.woken_at]
     if any(rate.key == "worker" for rate in call.kind.rates):  # a job that another worker holds is next for the permits of that one
         waiters = [one for one in waiters if not one.is_leased or one.holder is call.worker]
-    if call.kind.breaker:  # the end of its pause wakes all jobs at once, and another worker may have prefetched an earlier one
-        waiters = [one for one in waiters if not (one.woken_at == job.woken_at and one.is_leased and one.holder is not call.worker)]
+    if call.kind.breaker:  # the end of its pause wakes all jobs at once, so a woken one may stand behind many prefetched ones
+        waiters = [one for one in waiters if one.row.is_parked]
     share_all = len({tuple(kind.rates) for kind in world.scenario.kinds}) == 1
     # Jobs with two rates wait for one or the other, among jobs that need only that one. They only must not starve.
     rivals = [one for one in waiters if world.needs(one) == needs and (share_all or len(needs) == 1)]
