@@ -16,13 +16,14 @@ SQLQUEUE_TEST_PART=2/5 runs the second of every five selected cases.
 
 from __future__ import annotations
 
+import faulthandler
 import gc
 import logging
 import os
 import re
 import shutil
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -294,6 +295,13 @@ def stopped_workers(closed_engines: set[Engine]) -> Iterator[None]:
         request_stop(worker, "the test has ended", abort=True)
     eventually(lambda: all(worker.status.startswith("stopped") for worker in workers), "the workers of the test have stopped")
     assert not leaked, f"the test left {len(leaked)} worker(s) running"
+
+
+@pytest.fixture
+def restart_hang_timer(request: pytest.FixtureRequest) -> Callable[[], None]:
+    """For a test with many rounds, which counts as hung only when one of them does not end."""
+    seconds = float(request.config.getini("faulthandler_timeout"))
+    return lambda: faulthandler.dump_traceback_later(seconds, exit=True, file=sys.__stderr__)
 
 
 @pytest.fixture(scope="session")

@@ -213,7 +213,7 @@ def test_callbacks_of_two_batches_get_their_own_calls_and_other_handlers_one_for
 @pytest.mark.any_database
 @pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.release_only)])
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
-def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, share, count):
+def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, restart_hang_timer, share, count):
     caplog.set_level("CRITICAL", "sqlqueue")
     chance, ended, by_key = Random(1), set(), defaultdict(list)
     bad = {number for number in range(count) if chance.random() < share}
@@ -239,6 +239,7 @@ def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(que
         queue.push_many(session, [record.options(ordered_by=key).bind(number) for number, key in enumerate(keys)])
     failed = []
     for round in range(200):  # noqa: B007  # the handler reads it
+        restart_hang_timer()
         work_off(queue)
         failed += failed_items(queue, observer)
         queue.failed.forget(all=True)  # the clock would rewrite each of them in every round

@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-import faulthandler
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -11,13 +9,6 @@ import pytest
 from tests.support.servers import Database
 from tests.support.simulation.tables import Tables
 from tests.support.simulation.world import TAIL, World
-
-
-@pytest.fixture
-def restart_hang_timer(request: pytest.FixtureRequest) -> Callable[[], None]:
-    """A test has dozens of runs. It counts as hung when one of them does not end."""
-    seconds = float(request.config.getini("faulthandler_timeout"))
-    return lambda: faulthandler.dump_traceback_later(seconds, exit=True, file=sys.__stderr__)
 
 
 @pytest.fixture

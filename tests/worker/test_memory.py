@@ -148,12 +148,13 @@ def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
 
 
 @pytest.mark.chaos
-def test_memory_is_flat_over_a_million_jobs(crowd: Crowd) -> None:
+def test_memory_is_flat_over_a_million_jobs(crowd: Crowd, restart_hang_timer) -> None:
     million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
     crowd.run(1_000)
     gc.collect()
     before, highest, ran = memory_in_use(), 0.0, 0
     while ran < million:
+        restart_hang_timer()
         crowd.run(5_000)
         ran += 5_000 * len(ENDINGS)
         highest = max(highest, memory_in_use())
