@@ -124,6 +124,30 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 
 @pytest.mark.databases("postgresql")
+def test_a_notification_from_before_a_long_job_lets_nothing_overtake_an_urgent_job(runs, engine):
+    queue, before_urgent = runs.queue, []
+    urgent = queue.job(name="urgent", priority=5)(lambda: before_urgent.append(runs.count))
+
+    @queue.job(name="long")
+    def long():
+        from_elsewhere(engine, queue)
+        worker.now += 1
+        worker.advance(0)  # it returns the prefetched job, and asks for no more notifications
+        with engine.begin() as connection:
+            urgent.push(connection)
+        worker.advance(5)
+
+    with asleep(queue, concurrency=1) as worker:
+        from_elsewhere(engine, queue)
+        runs.await_wakeups(worker)  # after a short job it prefetches, so its next claim is not full
+        with engine.begin() as connection:
+            long.push(connection)
+        from_elsewhere(engine, queue)
+        worker.run_until(lambda: before_urgent)
+    assert before_urgent == [1]
+
+
+@pytest.mark.databases("postgresql")
 def test_the_first_announced_job_finds_its_statement_prepared(runs, engine):
     def prepared():
         connection = worker.services.listener._watch.connection

@@ -272,6 +272,12 @@ def test_announced_jobs_do_not_overtake_a_backlog(found, announced):
     assert after(found).decide(T + 1, Load()).announced is announced
 
 
+def test_a_search_follows_a_time_without_a_free_slot():
+    policy = after(Found(3))
+    policy.decide(T + 1, Load(busy=10))
+    assert not policy.decide(T + 5, Load()).announced
+
+
 def test_a_search_follows_claims_of_announced_jobs_however_many_there_are():
     policy = after(Found(1, was_announced=True))
     policy.observe_wakeup()
