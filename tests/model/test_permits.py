@@ -47,7 +47,7 @@ def simulate_until(situations, simulate, seeds):
 
 
 @pytest.mark.slow
-@pytest.mark.any_database
+@pytest.mark.databases("sqlite")  # on the servers, the test of all situations begins with the same seeds
 def test_permits_and_replacements_keep_the_guarantees(simulate, server):
     simulate_until(MAIN_SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS))
 

@@ -95,7 +95,8 @@ def _check_chunk(world: PermitWorld, call: Call, size: int, rivals: list[Job]) -
     # New items that are claimed together with woken ones split their chunk.
     is_mixed = any(call.entered - SWAP < max(job.pushed_at, job.refused_at) for job in world.ledger.jobs.values())
     # A worker that remembers where a lane begins may miss an old item, which the worker that has woken it then claims.
-    is_split = any(rival.woken_at == call.jobs[0].woken_at for rival in rivals)
+    # A woken item may also be deleted.
+    is_split = any(job.woken_at == call.jobs[0].woken_at > -math.inf and job not in call.jobs for job in world.ledger.jobs.values())
     if len(rivals) >= 2 * size and not (is_mixed or is_split):
         world.history.reached["full chunk"] += 1
         assert len(call.jobs) == size, f"R1 the chunk {call.jobs} is not full, while {len(rivals)} items wait"
