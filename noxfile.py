@@ -50,9 +50,11 @@ RELAY_SMOKE = (
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not release_only and not compatibility"
 HARNESS = ("python", "-m", "tests.chaos.harness")
+MEMORY_TESTS = "tests/worker/test_memory.py"
+GALERA_TESTS = "tests/chaos/test_galera.py"
 
 # A release runs in parts of at most 30 minutes on two slow cores.
-CASE_PARTS = 12
+CASE_PARTS = 30
 MATRIX_PARTS = 2
 MATRIX = {"oldest": ("3.11", "13", "8.0.21"), "middle": ("3.12", "16", "8.4"), "newest": ("3.15", "18", "9")}
 """The versions of Python, PostgreSQL and MySQL."""
@@ -215,7 +217,8 @@ def release(session: nox.Session) -> None:
     parts = ["lint", "types", "schemas", "docs", "lowest", "wheel"]
     parts += [f"cases({part})" for part in range(1, CASE_PARTS + 1)]
     parts += [f"matrix({name})" for name in MATRIX_RUNS]
-    parts += ["newer-mariadb", "sqs", "chaos"]
+    parts += ["newer-mariadb", "sqs"]
+    parts += [f"{name}({database})" for name in ("chaos-cases", "memory") for database in DATABASES]
     parts += [f"long-chaos({name})" for name in LONG_CHAOS]
     parts += ["galera", "citus"]
     for part in parts:
@@ -285,6 +288,22 @@ def sqs(session: nox.Session) -> None:
     run_pytest(session, "-m", "release_only", "tests/relay/test_sqs_restart.py", **only_on("sqlite"))
 
 
+@nox.session(name="chaos-cases")
+@nox.parametrize("database", DATABASES, ids=DATABASES)
+def chaos_cases(session: nox.Session, database: str) -> None:
+    """The tests marked chaos on one database, except those of `memory` and `galera`. One runs at a time, as some have bounds in seconds."""
+    install(session, "test")
+    run_pytest(session, "-m", "chaos", f"--ignore={MEMORY_TESTS}", f"--ignore={GALERA_TESTS}", **only_on(database))
+
+
+@nox.session
+@nox.parametrize("database", DATABASES, ids=DATABASES)
+def memory(session: nox.Session, database: str) -> None:
+    """Whether a worker's memory stays flat over a million jobs."""
+    install(session, "test")
+    run_pytest(session, "-m", "chaos", MEMORY_TESTS, **only_on(database))
+
+
 @nox.session(name="long-chaos")
 @nox.parametrize("options", list(LONG_CHAOS.values()), ids=list(LONG_CHAOS))
 def long_chaos(session: nox.Session, options: str) -> None:
@@ -299,7 +318,7 @@ def galera(session: nox.Session) -> None:
     skip_without_apt(session)
     install(session, "test")
     session.run(*HARNESS, "--database", "galera", "--minutes", "10")  # first, as it installs Galera
-    run_pytest(session, "-m", "chaos", "tests/chaos/test_galera.py")
+    run_pytest(session, "-m", "chaos", GALERA_TESTS)
 
 
 @nox.session
