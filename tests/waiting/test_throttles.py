@@ -155,6 +155,18 @@ def test_jobs_without_a_fair_key_count_as_one_more_key(fleet, observer, backlog,
     assert list(keys_in(observer, fleet.queue)) == ["rate:job/"]
 
 
+def test_a_job_that_waited_before_any_fair_key_starts_at_the_latest_when_it_is_the_oldest(fleet):
+    fleet.deploy(hourly())
+    fleet.push(*["older"] * 3, fair_by="tenant", delay=60)
+    fleet.push("first", "waiter")
+    assert fleet.work() == ["first"]
+    fleet.wait(61)
+    fleet.push(*["newer"] * 5, fair_by="tenant")
+    fleet.work(4)
+    started = [label for _ in range(4) for label in fleet.wait()]
+    assert sorted(started) == ["older", "older", "older", "waiter"]
+
+
 def test_the_rows_of_jobs_without_a_fair_key_end_with_their_list(fleet, observer):
     fleet.deploy(hourly())
     fleet.push(*"aa", fair_by="tenant")

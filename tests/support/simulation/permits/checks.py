@@ -64,6 +64,9 @@ def _note_change(world: PermitWorld, job: Job, row: Row) -> None:
         job.woken_at = now
     if row.is_parked:
         job.was_paused, job.parked_at = False, now
+        job.waiting_list = row.reserved_by
+        earlier = (one for one in world.ledger.queued.values() if one.row.is_parked and -math.inf < one.parked_at < now)
+        job.is_before_fair_keys = not job.fair_by and not any(one.fair_by and one.waiting_list == job.waiting_list for one in earlier)
         job.noticed_at = min(job.noticed_at, now)
         job.queued_at = min(job.queued_at, now) if job.is_refused else math.inf
     elif not job.is_leased and row.available_at > now + CLOCK_STEP:  # nothing announces the end of a delay

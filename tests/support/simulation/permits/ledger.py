@@ -55,6 +55,10 @@ class Job:
     """When it was first parked after that."""
     refused_at: float = -math.inf
     parked_at: float = -math.inf
+    waiting_list: str | None = None
+    """What it was last parked for."""
+    is_before_fair_keys: bool = False
+    """Neither it nor any job that it found in that list had a fair key."""
     woken_at: float = -math.inf
     was_paused: bool = False
     """It has been due in a paused queue since it was last parked."""

@@ -35,11 +35,13 @@ def check_start(world: PermitWorld, call: Call) -> None:
         waiters = [one for one in waiters if one.parked_at < job.woken_at]
     if any(rate.key == "worker" for rate in call.kind.rates):  # a job that another worker holds is next for the permits of that one
         waiters = [one for one in waiters if not one.is_leased or one.holder is call.worker]
-    if call.kind.breaker:  # the end of its pause wakes all jobs at once, so a woken one may stand behind many prefetched ones
-        waiters = [one for one in waiters if one.row.is_parked]
     share_all = len({tuple(kind.rates) for kind in world.scenario.kinds}) == 1
     # Jobs with two rates wait for one or the other, among jobs that need only that one. They only must not starve.
     rivals = [one for one in waiters if world.needs(one) == needs and (share_all or len(needs) == 1)]
+    rivals = [one for one in rivals if not _is_hidden(world, one)]
+    if len(call.kind.rates) + bool(call.kind.breaker) > 1:
+        # Each limit wakes its own waiters. So jobs of two lists meet in any order, also among the prefetched jobs of a worker.
+        rivals = [one for one in rivals if one.row.is_parked and job.waiting_list in (None, one.waiting_list)]
     for rival in rivals:
         is_older = rival.fair_by == job.fair_by and rival.rank < job.rank and not rival.calls
         if rival.priority > job.priority or is_older:
@@ -67,6 +69,14 @@ def _takes_unused_permit(world: PermitWorld, call: Call) -> bool:
 def _waits(world: PermitWorld, job: Job, at: float) -> bool:
     """Whether it had been parked for a while at this time, and needed only a permit."""
     return max(job.queued_at, job.blocked_at) < at - SWAP and not job.is_doomed and not world.is_blocked(job)
+
+
+def _is_hidden(world: PermitWorld, job: Job) -> bool:
+    """A job that was parked before any job with a fair key gets its turn only at the head of its list."""
+    if not job.is_before_fair_keys:
+        return False
+    keyed = (one for one in world.ledger.jobs.values() if one.fair_by and one.waiting_list == job.waiting_list)
+    return any(one.rank < job.rank and one.parked_at >= job.parked_at for one in keyed)
 
 
 def _check_turns(world: PermitWorld, call: Call, rivals: list[Job]) -> None:
