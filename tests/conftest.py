@@ -33,7 +33,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import in_part, is_in_core, out_of_turn
+from tests.support.levels import cases_in_part, is_in_core, out_of_turn
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -152,7 +152,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         leave_to_release(items)
     yield
     if (part := os.environ.get("SQLQUEUE_TEST_PART")) and not repeats_failures:
-        chosen = in_part([item.nodeid for item in items], *map(int, part.split("/")))
+        chosen = cases_in_part([item.nodeid for item in items], *map(int, part.split("/")))
         config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in chosen])
         items[:] = [item for item in items if item.nodeid in chosen]
 

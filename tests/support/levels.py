@@ -67,6 +67,6 @@ def out_of_turn(node_ids, turn):
     return waiting
 
 
-def in_part(node_ids, number, count):
+def cases_in_part(node_ids, number, count):
     """The cases are dealt out in turn, so that each part gets its share of a slow test's cases. Numbers start at 1."""
     return set(sorted(node_ids)[number - 1 :: count])

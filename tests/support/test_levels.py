@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import CORE, ON_EVERY_SERVER, in_part, is_among, out_of_turn
+from tests.support.levels import CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_turn
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -36,7 +36,7 @@ def test_claims_locks_and_races_wait_for_no_turn(test):
 def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly():
     slow = cases_of("model/test_simulation.py::test_it")
     cases = slow | cases_of("admin/test_failed.py::test_it")
-    parts = [in_part(cases, number, 7) for number in range(1, 8)]
+    parts = [cases_in_part(cases, number, 7) for number in range(1, 8)]
     assert sorted(case for part in parts for case in part) == sorted(cases)
     assert {len(part & slow) for part in parts} == {11, 12}
 
@@ -66,7 +66,7 @@ def run_module(folder, code, *options, **variables):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "SQLQUEUE_"))}
     environment |= {"SQLQUEUE_TEST_DATABASES": "sqlite", **variables}
     options = [*options, "-c", "pyproject.toml", "-o", f"cache_dir={folder}/cache", f"--basetemp={folder}/temp"]
-    command = [sys.executable, "-m", "pytest", *options, folder / "test_module.py"]
+    command = [sys.executable, "-m", "pytest", *options, f"--rootdir={folder}", folder]
     result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     return result.stdout + result.stderr
 
@@ -81,7 +81,7 @@ def test_a_wrong_turn_or_part_is_refused(tmp_path, variable, value):
 def test_a_part_repeats_its_failed_case(tmp_path):
     code = "def test_a(): pass\ndef test_b(): assert False\ndef test_c(): pass\ndef test_d(): pass"
     assert "1 failed, 1 passed, 2 deselected" in run_module(tmp_path, code, SQLQUEUE_TEST_PART="2/2")
-    assert "1 failed, 3 deselected" in run_module(tmp_path, code, "--lf", SQLQUEUE_TEST_PART="2/2")
+    assert " 1 failed in " in run_module(tmp_path, code, "--lf", SQLQUEUE_TEST_PART="2/2")
 
 
 @pytest.mark.integration

@@ -155,7 +155,7 @@ def test_jobs_without_a_fair_key_count_as_one_more_key(fleet, observer, backlog,
     assert list(keys_in(observer, fleet.queue)) == ["rate:job/"]
 
 
-def test_a_job_that_waited_before_any_fair_key_starts_at_the_latest_when_it_is_the_oldest(fleet):
+def test_a_job_that_waited_before_any_fair_key_gets_its_turn_once_it_is_the_oldest(fleet):
     fleet.deploy(hourly())
     fleet.push(*["older"] * 3, fair_by="tenant", delay=60)
     fleet.push("first", "waiter")

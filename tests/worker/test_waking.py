@@ -125,7 +125,8 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 @pytest.mark.databases("postgresql")
 def test_a_notification_from_before_a_long_job_lets_nothing_overtake_an_urgent_job(runs, engine):
-    queue, before_urgent = runs.queue, []
+    queue = runs.queue
+    before_urgent = []
     urgent = queue.job(name="urgent", priority=5)(lambda: before_urgent.append(runs.count))
 
     @queue.job(name="long")

@@ -237,7 +237,7 @@ class ClaimPolicy:
         # A gated job counts until it is settled: a claim would only park its successor.
         busy = load.busy + (load.unwritten if self._is_gated else 0)
         free, wanted = self._wanted(busy, prefetch, load)
-        if not wanted:  # it does not poll meanwhile, so there may be more urgent jobs than the announced ones
+        if not wanted:  # a full worker does not poll, so it may miss jobs that are more urgent than the announced ones
             self._search_by = -math.inf
         is_saturated = self.mode is Mode.SATURATED
         idle_until = self._idle_until(is_full=is_saturated or not wanted) if load.is_idle else math.inf

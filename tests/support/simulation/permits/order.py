@@ -38,7 +38,7 @@ def check_start(world: PermitWorld, call: Call) -> None:
     share_all = len({tuple(kind.rates) for kind in world.scenario.kinds}) == 1
     # Jobs with two rates wait for one or the other, among jobs that need only that one. They only must not starve.
     rivals = [one for one in waiters if world.needs(one) == needs and (share_all or len(needs) == 1)]
-    rivals = [one for one in rivals if not _is_hidden(world, one)]
+    rivals = [one for one in rivals if not _may_miss_turns(world, one)]
     if len(call.kind.rates) + bool(call.kind.breaker) > 1:
         # Each limit wakes its own waiters. So jobs of two lists meet in any order, also among the prefetched jobs of a worker.
         rivals = [one for one in rivals if one.row.is_parked and job.waiting_list in (None, one.waiting_list)]
@@ -71,7 +71,7 @@ def _waits(world: PermitWorld, job: Job, at: float) -> bool:
     return max(job.queued_at, job.blocked_at) < at - SWAP and not job.is_doomed and not world.is_blocked(job)
 
 
-def _is_hidden(world: PermitWorld, job: Job) -> bool:
+def _may_miss_turns(world: PermitWorld, job: Job) -> bool:
     """A job that was parked before any job with a fair key gets its turn only at the head of its list."""
     if not job.is_before_fair_keys:
         return False
