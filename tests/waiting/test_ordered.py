@@ -191,6 +191,22 @@ def test_a_job_that_a_later_push_has_delayed_lets_the_others_run(queue: Queue, s
     assert seen == ["a 2"]
 
 
+def test_a_job_that_a_later_push_has_moved_to_another_key_lets_a_parked_one_run_within_seconds(queue, send, seen):
+    keyed = send.options(unique="k", on_conflict="replace")
+    with queue.begin() as session:
+        keyed.options(ordered_by="a").push(session, "a 1")
+    push(queue, send, "a 2")
+    (first,) = queue.claim()
+    queue.release(first, error="no", delay=600)  # it keeps its turn
+    with SteppedWorker(queue) as worker:
+        worker.advance(1)
+        assert seen == []
+        with queue.begin() as session:
+            keyed.options(ordered_by="b").push(session, "b 1")
+        worker.advance(3)
+    assert sorted(seen) == ["a 2", "b 1"]
+
+
 def test_the_next_job_waits_for_a_cancelled_one_that_still_runs(queue: Queue) -> None:
     ran: list[str] = []
 

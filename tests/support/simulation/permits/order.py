@@ -16,6 +16,8 @@ SWAP = 0.25
 """Jobs whose permits are so close may swap, and a job that was parked so late may be passed."""
 FAST_RATE_AHEAD = 0.02
 """At more than ten starts a second, a permit counts as due so much earlier."""
+AFTER_PAUSE = 1.0
+"""For so long, the jobs that a breaker wakes together may swap. Other workers see the oldest only in their next search."""
 STARVATION = 3.0
 
 
@@ -42,6 +44,8 @@ def check_start(world: PermitWorld, call: Call) -> None:
     if len(call.kind.rates) + bool(call.kind.breaker) > 1:
         # Each limit wakes its own waiters. So jobs of two lists meet in any order, also among the prefetched jobs of a worker.
         rivals = [one for one in rivals if one.row.is_parked and job.waiting_list in (None, one.waiting_list)]
+    if call.kind.breaker and call.entered < job.woken_at + AFTER_PAUSE:
+        rivals = [one for one in rivals if one.woken_at != job.woken_at]
     for rival in rivals:
         is_older = rival.fair_by == job.fair_by and rival.rank < job.rank and not rival.calls
         if rival.priority > job.priority or is_older:

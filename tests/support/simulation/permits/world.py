@@ -114,6 +114,8 @@ class PermitWorld(World):
         ledger, limit = self.ledger, self.kind_of(job).limit
         if job.is_running or job.is_done or job.queue == ledger.paused_queue or self._is_abandoned(job):
             return True
+        if self._may_wait_for_repair(job):
+            return True
         ahead = list(job.follows)
         if job.ordered_by or limit:
             others = [one for one in (*ledger.queued.values(), *ledger.cancelled) if one is not job]
@@ -124,6 +126,11 @@ class PermitWorld(World):
             if limit and len(holders) >= limit:
                 return True
         return any(replacements.holds_up(self, one) for one in ahead)
+
+    def _may_wait_for_repair(self, job: Job) -> bool:
+        """A push that moves a job to another order key does not pass the turn on."""
+        waits_for_turn = job.row.is_parked and job.waiting_list is None
+        return waits_for_turn and self.scheduler.now < self.ledger.moved_at.get(job.ordered_by, -math.inf) + RECOVERY
 
     def _is_abandoned(self, job: Job) -> bool:
         """It waits for the end of its lease, which nothing announces."""
