@@ -42,6 +42,12 @@ REFUSED_PAUSE = 60.0
 MAX_REFUSED = 100  # rows that one claim passes over before it raises the error instead
 
 
+class _Unwanted(Exception):
+    """
+    Rolls a claim back.
+    """
+
+
 @dataclass(eq=False)
 class JobSource:
     """
@@ -87,7 +93,7 @@ class JobSource:
 
     def _claim(self, request: ClaimRequest) -> Claim | None:
         """
-        Claim in one transaction. Returns None if nothing is due.
+        Claim in one transaction. Returns None if nothing is due, or if the caller no longer wants jobs.
         """
         own_rates = self._pacer.for_claim
         began = None
@@ -106,10 +112,15 @@ class JobSource:
             claims.append(claim)
             search = self._finder.search(connection, plan, claim.screening)
             claim.take_due(search)
-            return search, transition.finish(), woken
+            work = transition.finish()
+            if not request.is_wanted():
+                raise _Unwanted
+            return search, work, woken
 
         try:
             search, work, woken = self._locked.write(take)
+        except _Unwanted:
+            return None
         except DBAPIError as error:
             if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
                 self._writer.note_lost(claims[-1].admitted.deliveries)

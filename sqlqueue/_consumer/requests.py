@@ -63,6 +63,8 @@ class ClaimRequest:
     """
     is_poll: bool = False
     """Probably nothing is due, so search before a transaction is opened."""
+    is_wanted: Callable[[], bool] = lambda: True
+    """Called just before the COMMIT. If it returns False, the claim is rolled back."""
     skip: Collection[int] = ()
     """The ids of jobs that may not be taken."""
     count_failed: Callable[[Sequence[tuple[str, ClaimedRow, Failure]]], None] | None = None

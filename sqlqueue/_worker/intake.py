@@ -51,7 +51,10 @@ class Intake:
 
     def close(self) -> None:
         """
-        Take no more jobs. Those of a claim that is under way are returned, and so are the followers in series.
+        Take no more jobs, and return the followers in series.
+
+        A claim that is under way is rolled back: after a long wait for a lock, the worker may have no time left to
+        return its jobs. If the claim has been committed already, they are returned.
         """
         self.is_open = False
         self._ended.wakeup.set()
@@ -61,7 +64,8 @@ class Intake:
         Emit `WorkerLooping`, and return the request for a claim that fills this many free slots.
         """
         self._emit(WorkerLooping, free=free)
-        return self.request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
+        quarantine = self._in_flight.quarantine()
+        return self.request(free, prefetch=prefetch, quarantine=quarantine, is_wanted=lambda: self.is_open, **options)
 
     def successor_request(self, count: int, ending: int) -> ClaimRequest | None:
         """

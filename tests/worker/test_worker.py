@@ -16,7 +16,7 @@ from sqlalchemy import Engine, create_engine
 from sqlalchemy.pool import AssertionPool, Pool, QueuePool, SingletonThreadPool, StaticPool
 
 from sqlqueue import Fail, JobContext, OptionError, Queue, Release, Worker, current_job
-from sqlqueue.events import WorkerLooping
+from sqlqueue.events import JobFailed
 from sqlqueue.testing import Clock
 from tests.support.internals import (
     JobSource,
@@ -28,7 +28,7 @@ from tests.support.internals import (
     supervisor_of,
     tables_of,
 )
-from tests.support.rows import holding, lock_of
+from tests.support.rows import holding, lock_of, put
 from tests.support.servers import Database, never_wait_long
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import (
@@ -408,15 +408,21 @@ def test_stop_lets_the_running_job_finish_and_settles_it(queue: Queue, observer:
     ]
 
 
+def after_the_claims_commit(queue, observer, action):
+    """The claim finds a damaged row, and reports it before it hands its jobs to the worker."""
+    put(observer, queue, payload="[]")
+    queue.on(JobFailed)(lambda event: action())
+
+
 @pytest.mark.every_database
 def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(queue: Queue, observer: Engine) -> None:
     queue.job(name="never")(lambda: None)
     push(queue, "never", 3)
     worker = Worker(queue)
-    queue.on(WorkerLooping)(lambda event: worker.stop())
+    after_the_claims_commit(queue, observer, worker.stop)
     assert worker.run() == 0
     assert worker.summary is not None
-    assert worker.summary.counts == {"returned": 3}
+    assert worker.summary.counts == {"failed": 1, "returned": 3}
     assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == [(0, None)] * 3
     assert queue.pending() == 3
 
@@ -427,26 +433,26 @@ def test_what_a_claim_brings_when_nobody_waits_for_it_any_more_is_handed_back(qu
     queue.job(name="never", max_attempts=1)(lambda: None)
     push(queue, "never", 2)
     worker = SteppedWorker(queue).__enter__()
-    queue.on(WorkerLooping)(lambda event: worker.__exit__(None))
+    after_the_claims_commit(queue, observer, lambda: worker.__exit__(None))
     worker.step("claimer")
-    assert worker.counts == {"returned": 2}
+    assert worker.counts == {"failed": 1, "returned": 2}
     assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == [(0, None)] * 2
 
 
 @pytest.mark.slow
 @pytest.mark.databases("sqlite")
-def test_a_claim_that_hangs_does_not_keep_a_worker_from_ending(queue: Queue) -> None:
+def test_a_claim_that_hangs_does_not_keep_a_worker_from_ending(queue: Queue, observer: Engine) -> None:
     gate = Gate()
-    queue.on(WorkerLooping)(lambda event: gate.pass_through())
+    after_the_claims_commit(queue, observer, gate.pass_through)
     queue.job(name="never", max_attempts=1)(lambda: None)
     push(queue, "never", 2)
     with working(queue, notify=False) as worker:
         gate.await_arrivals()
         supervisor_of(worker).fail(MemoryError("elsewhere"))
     assert worker.status == "stopped: elsewhere"
-    assert worker.summary.counts == {}
+    assert worker.summary.counts["returned"] == 0
     gate.open()
-    eventually(lambda: worker.summary.counts == {"returned": 2})
+    eventually(lambda: worker.summary.counts == {"failed": 1, "returned": 2})
 
 
 @pytest.mark.every_database
@@ -456,9 +462,9 @@ def test_what_comes_from_a_dead_worker_is_handed_back_as_such(queue: Queue, obse
     queue.claim()
     expire(observer, queue)
     with SteppedWorker(queue) as worker:
-        queue.on(WorkerLooping)(lambda event: worker.services.stop("while it claimed"))
+        after_the_claims_commit(queue, observer, lambda: worker.services.stop("while it claimed"))
         worker.advance(0)
-    assert worker.counts == {"returned": 1}
+    assert worker.counts == {"failed": 1, "returned": 1}
     (delivery,) = queue.claim()
     assert (delivery.id, delivery.attempt, delivery.reclaimed_from is None) == (id, 2, False)
 
