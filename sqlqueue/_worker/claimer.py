@@ -191,7 +191,8 @@ class Claimer:
             if deliveries:
                 return deliveries, True
         deliveries = self._consumer.source.claim(request)
-        if not deliveries:  # the finder may have skipped a costly search, so try the announced lane
+        # The finder may have skipped a costly search, so try the announced lane.
+        if not deliveries and request.is_wanted():
             deliveries = self._listener.claim(None if claim.announced else lane, request)
         return deliveries, False
 

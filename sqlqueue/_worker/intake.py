@@ -54,7 +54,7 @@ class Intake:
         Take no more jobs, and return the followers in series.
 
         A claim that is under way is rolled back: after a long wait for a lock, the worker may have no time left to
-        return its jobs. If the claim has been committed already, they are returned.
+        return its jobs. They are returned if the claim has been committed already, or runs in autocommit.
         """
         self.is_open = False
         self._ended.wakeup.set()

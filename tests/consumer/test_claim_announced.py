@@ -276,6 +276,22 @@ def test_what_was_taken_while_the_worker_was_asked_to_stop_is_handed_back(queue:
     assert worker.counts == {"returned": 1}
 
 
+def test_a_claim_that_a_stop_has_rolled_back_is_not_repeated_in_the_announced_lane(queue, observer, engine):
+    queue.job(name="note")(lambda priority: None)
+    stop = Trap(lambda connection: worker.services.stop("asked to"))
+    with asleep(queue) as worker:
+        announce(worker, engine, [0])
+        worker.run_until(lambda: worker.counts["done"])
+        worker.step("claimer")
+        worker.now += 1  # a search of all lanes is due now, and comes first
+        with at_statement(own_database(queue).engine, stop, "RETURNING"):
+            announce(worker, engine, [0])
+            worker.advance(1)
+    assert stop.sprung
+    assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [0]
+    assert worker.counts == {"done": 1}, "nothing was leased and returned"
+
+
 def test_no_more_announced_jobs_start_than_the_worker_may(queue: Queue, observer: Engine, engine: Engine) -> None:
     queue.job(name="note")(lambda priority: None)
     with asleep(queue, max_jobs=3) as worker:

@@ -450,7 +450,7 @@ def test_a_claim_that_hangs_does_not_keep_a_worker_from_ending(queue: Queue, obs
         gate.await_arrivals()
         supervisor_of(worker).fail(MemoryError("elsewhere"))
     assert worker.status == "stopped: elsewhere"
-    assert worker.summary.counts["returned"] == 0
+    assert worker.summary.counts == {"failed": 1}
     gate.open()
     eventually(lambda: worker.summary.counts == {"failed": 1, "returned": 2})
 
