@@ -95,11 +95,21 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
         if bind is not target:
             raise NotTransactional(
                 f"this Session sends table {tables.jobs.name} to {target.engine!r}, but "
-                f"{getattr(work, '__name__', work)} to {bind.engine!r}: "
-                "two transactions could not commit together. Use a Session with one engine, "
-                "or push on the connection of your work: session.connection(…)"
+                f"{getattr(work, '__name__', work)} to {bind.engine!r}: {_advice_for_two_engines(session)}"
             )
     return target
+
+
+def _advice_for_two_engines(session: Session) -> str:
+    if session.twophase:
+        return (
+            "a push does not choose between engines. The two-phase commit includes a job that you push on the "
+            "connection to the queue's database: session.connection(bind_arguments={'bind': engine})"
+        )
+    return (
+        "two transactions could not commit together. Use a Session with one engine, "
+        "or push on the connection of your work: session.connection(…)"
+    )
 
 
 def fixed_bind(session: Session) -> sa.Engine | sa.Connection | None:
@@ -187,8 +197,11 @@ def check_session(session: object, method: str) -> None:
         check_async(session, method.removesuffix("_async"))
     elif not isinstance(session, Session | scoped_session | sa.Connection):
         if _is_async(session):
+            with_session = "push" if method == "enqueue" else method
             raise TypeError(
-                f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async"
+                f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async. "
+                "A listener of a flush or of before_commit cannot await: "
+                f"there, call {with_session}(…) with the Session or Connection that it receives"
             )
         raise TypeError(f"{method} takes a Session, scoped_session or Connection first, got {type_name(session)}")
 
