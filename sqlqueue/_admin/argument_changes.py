@@ -70,7 +70,7 @@ def _change_arguments(
         _remove(job, arguments, name)
         types.pop(name, None)
     for name, value in values.items():
-        arguments[name], types[name] = _encoded(job, name, value, types.get(name))
+        arguments[name], types[name] = _encoded(job, name, value, arguments.get(name), types.get(name))
     job.signature.check_names(arguments)
     entries = entries | {"types": {name: table for name, table in types.items() if table}}
     entries = {name: entry for name, entry in entries.items() if entry}
@@ -122,7 +122,7 @@ def _remove(job: Job[..., Any], arguments: dict[str, Any], name: str) -> None:
 
 def _in_library_json(job: Job[..., Any], name: str, value: object, old: JSON) -> JSON:
     if not isinstance(job, Task) or job.hooks is None:
-        encoded, types = _encoded(job, name, value, None)
+        encoded, types = _encoded(job, name, value, old, None)
         if types:
             raise ArgumentError(f"{job.name}: the message of a task cannot store the types in {shown_name(name)}")
         return encoded
@@ -130,7 +130,7 @@ def _in_library_json(job: Job[..., Any], name: str, value: object, old: JSON) ->
         return _encoded_by_library(job.hooks, name, value)
     serializer = job.signature.declared_serializer(name)
     _, old_types = split_library_json(old)
-    value = read_argument(value, name, serializer, old_types, is_secret=not job.signature.may_show(name))
+    value = read_argument(value, name, serializer, old, old_types, is_secret=not job.signature.may_show(name))
     # A library converts nothing by annotations. So a task that was sent the JSON form of its type expects that form.
     if old_types or not isinstance(old, str | list | dict):
         with suppress(ArgumentError):
@@ -148,13 +148,13 @@ def _encoded_by_library(hooks: TaskHooks, name: str, value: object) -> JSON:
     raise ArgumentError(f"the task's library cannot serialize {shown_name(name)} ({problem})")
 
 
-def _encoded(job: Job[..., Any], name: str, value: object, old_types: JSON) -> tuple[JSON, JSON]:
+def _encoded(job: Job[..., Any], name: str, value: object, old: JSON, old_types: JSON) -> tuple[JSON, JSON]:
     """
     A value as plain JSON, and its type table.
     """
     serializer = _serializer(job, name)
     if isinstance(value, TypedText):
-        value = read_argument(value, name, serializer, old_types, is_secret=not job.signature.may_show(name))
+        value = read_argument(value, name, serializer, old, old_types, is_secret=not job.signature.may_show(name))
     return split(serializer.encode(value))
 
 

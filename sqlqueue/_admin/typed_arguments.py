@@ -6,16 +6,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple
+from types import UnionType
+from typing import Any, NamedTuple, Union, get_args, get_origin
 
 from .._arguments.annotations import unwrap
+from .._arguments.codec_choice import is_untyped
 from .._arguments.json_codecs import JSON, Misfit
 from .._arguments.serialization import Serializer, shown_name
 from .._arguments.untyped import restore
 from .._jobs.typed_values import parse_value
 from ..errors import ArgumentError
 
-__all__ = ["TypedText", "read_argument"]
+__all__ = ["TypedText", "read_argument", "takes_anything"]
 
 HOW_TO_WRITE = "write it as «sqlqueue jobs show --arguments» shows such a value"
 
@@ -29,11 +31,14 @@ class TypedText(NamedTuple):
     quote: Callable[[str], str] = str
 
 
-def read_argument(typed: TypedText, name: str, serializer: Serializer, old_types: JSON, *, is_secret: bool) -> object:
+def read_argument(
+    typed: TypedText, name: str, serializer: Serializer, old: JSON, old_types: JSON, *, is_secret: bool
+) -> object:
     """
     The Python value for a text. It is JSON, unless the parameter only takes it as a string, such as 9.90 for a Decimal.
 
     Args:
+        old: the stored value. Without an annotation, only that says that 10117 is a string.
         old_types: the type table of the stored value. Without an annotation, only that says that a string is a UUID.
 
     Raises:
@@ -43,7 +48,11 @@ def read_argument(typed: TypedText, name: str, serializer: Serializer, old_types
     is_quoted = typed.text.startswith('"')
     if unwrap(serializer.annotation) is str and not is_quoted:
         return typed.text
-    parsed = parse_value(typed.text, f"the value of {shown_name(name)}", quote=None if is_secret else typed.quote)
+    what = f"the value of {shown_name(name)}"
+    if isinstance(old, str) and not old_types and takes_anything(serializer.annotation):
+        parsed = parse_value(typed.text, what, quote=None)  # an error must not suggest the JSON of another type
+        return parsed if isinstance(parsed, str | None) else typed.text
+    parsed = parse_value(typed.text, what, quote=None if is_secret else typed.quote)
     try:
         value = serializer.decode(_with_types(name, parsed, old_types))
     except ArgumentError as error:
@@ -54,6 +63,16 @@ def read_argument(typed: TypedText, name: str, serializer: Serializer, old_types
     if isinstance(value, bytes) and not is_quoted:  # a plain word may happen to be valid base64
         raise ArgumentError(f"{shown_name(name)} takes bytes: write them as base64 in double quotes")
     return value
+
+
+def takes_anything(annotation: Any) -> bool:
+    """
+    Whether an annotation says nothing about the type. A default of None turns a missing one into a union.
+    """
+    annotation = unwrap(annotation)
+    if get_origin(annotation) in (Union, UnionType):
+        return any(is_untyped(unwrap(member)) for member in get_args(annotation))
+    return is_untyped(annotation)
 
 
 def _with_types(name: str, value: JSON, types: JSON) -> Any:

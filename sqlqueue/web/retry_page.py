@@ -12,11 +12,13 @@ from typing import NamedTuple
 from .._admin.changed_retries import RetryChanges
 from .._admin.records import JobRecord
 from .._admin.rewind_lines import describe_rewind
-from .._admin.typed_arguments import TypedText
+from .._admin.typed_arguments import TypedText, takes_anything
 from .._arguments.encryption import PLACEHOLDERS
 from .._arguments.serialization import REST
 from .._jobs.parsing import parse_timestamp
 from .._jobs.registry import Registry
+from .._jobs.signature import Signature
+from .._jobs.tasks import TaskSignature
 from ..errors import SqlQueueError
 from .view import NotFound, Rendering, View
 
@@ -37,8 +39,8 @@ class Field(NamedTuple):
     hint: str
     is_secret: bool
     is_stored: bool
-    is_required: bool
-    """Then it is only removed together with a new value, after a refusal has advised that."""
+    is_removable: bool
+    """A required argument is only removed together with a new value, in order to change its type."""
 
 
 def retry_page(view: View, problem: str | None = None) -> Rendering:
@@ -106,6 +108,7 @@ def _fields(job: JobRecord, registry: Registry) -> Iterator[Field]:
         is_stored = name in job.arguments
         is_secret = job.arguments.get(name) in PLACEHOLDERS or not signature.may_show(name)
         text = json.dumps(job.arguments[name], ensure_ascii=False) if is_stored and not is_secret else ""
+        keeps_type = isinstance(job.arguments.get(name), str) and _lacks_annotation(signature, name)
         if not is_stored:
             hint = "Required, but missing." if name in signature.required else "Not given, so it has its default."
         elif not signature.takes(name) and name != REST:
@@ -117,8 +120,15 @@ def _fields(job: JobRecord, registry: Registry) -> Iterator[Field]:
             hint = "Its value cannot be shown here. Leave it empty to keep it."
         else:
             left -= len(text)
-            hint = ""
-        yield Field(name, text, hint, is_secret, is_stored, name in signature.required)
+            hint = "A new value keeps this type, unless you also tick Remove." if keeps_type else ""
+        yield Field(name, text, hint, is_secret, is_stored, keeps_type or name not in signature.required)
+
+
+def _lacks_annotation(signature: Signature, name: str) -> bool:
+    if not signature.takes(name):
+        return False
+    find = signature.declared_serializer if isinstance(signature, TaskSignature) else signature.serializer_for
+    return takes_anything(find(name).annotation)
 
 
 def _changes(typed: Mapping[str, str], fields: list[Field]) -> RetryChanges:

@@ -97,7 +97,15 @@ def test_the_job_keeps_its_id_its_steps_its_signal_its_chain_and_its_batch(shop)
         (Decimal, Decimal(1), "9.90", Decimal("9.90")),
         (date, date(2026, 1, 1), "2026-02-03", date(2026, 2, 3)),
         (Address, Address("Oslo"), '{"city": "Rome"}', Address("Rome")),
-        (object, "2", "2", 2),
+        (object, "01067", "10117", "10117"),
+        (object, "1.9", "1.10", "1.10"),
+        (object, "no", "true", "true"),
+        (object, "{}", '{"a": 1}', '{"a": 1}'),
+        (object, "a", '"2"', "2"),
+        (object, "a", "null", None),
+        (object, 1, "2", 2),
+        (Annotated[object, Sensitive], "0000", "1234", "1234"),
+        (int | str, "all", "2", 2),
         (object, ONE, str(TWO), TWO),
         (object, ONE, "null", None),
         (object, Decimal(1), "9.90", Decimal("9.90")),
@@ -176,8 +184,14 @@ def test_a_dry_run_checks_the_values_and_changes_nothing(shop):
     assert everything(shop) == before
 
 
-def test_removing_and_setting_an_argument_drops_its_stored_type(shop):
-    id = fail_once(shop, parcel, 1, ONE)
+def test_the_advice_for_a_stored_string_does_not_promise_another_type(shop):
+    id = fail_once(shop, parcel, 1, "ann")
+    assert refused(2, *retry(id, "--set", "owner=False")).endswith("Correct it, or write a string in double quotes")
+
+
+@pytest.mark.parametrize("old", [ONE, "7"])
+def test_removing_and_setting_an_argument_drops_its_stored_type(shop, old):
+    id = fail_once(shop, parcel, 1, old)
     done(*retry(id, "--unset", "owner", "--set", "owner=7"))
     assert shop.arguments(id) == {"parts": 1, "owner": 7}
 

@@ -253,6 +253,8 @@ def as_app(shop, monkeypatch):
         (str, "01067", "10115", "10115"),
         (UUID, str(ORDER), str(OTHER), str(OTHER)),
         ("Undefined", 1, "2", 2),
+        (None, "01067", "10115", "10115"),
+        (int, "1", "2", 2),
     ],
 )
 def test_a_typed_value_has_the_type_that_the_task_expects(shop, celery, as_app, annotation, old, typed, new):
@@ -283,6 +285,17 @@ def test_an_actor_gets_the_json_form_of_its_annotation(shop, as_app, monkeypatch
     done("failed", "retry", str(job), "--set", "code=5", "--set", "day=2026-01-31", *as_app)
     shop.drain()
     assert got == [("5", "2026-01-31")]
+
+
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_a_string_stays_one_for_an_optional_parameter(shop, celery, as_app, is_taken_over):
+    def ship(postcode=None): ...
+
+    shop.cancel(job := shop.search(celery.task(name="ship")(ship).delay("01067").id)[0].id)
+    if is_taken_over:
+        shop.job(name="ship")(ship)
+    done("failed", "retry", str(job), "--set", "postcode=10117", *as_app)
+    assert shop.arguments(job) == {"postcode": "10117"}
 
 
 @pytest.mark.every_database

@@ -318,3 +318,17 @@ def test_an_id_or_a_key_is_found_in_a_table_that_takes_too_long(queue, monkeypat
     for text in ("paid:7", f"#{id}"):
         answer = client.get("/jobs", params={"q": text}).text
         assert (f'id="job-{id}"' in answer, "Left out" in answer) == (True, True)
+
+
+@pytest.mark.parametrize(("ticked", "expected"), [({}, "10117"), ({"unset:postcode": "yes"}, 10117)])
+def test_a_string_without_an_annotation_changes_its_type_only_on_request(queue, ticked, expected):
+    def ship(postcode, city: str): ...
+
+    id = queue.job(name="ship")(ship).enqueue_now("01067", "Dresden").id
+    queue.cancel(id)
+    client = TestClient(dashboard(queue, authorize=lambda request: "ann"))
+    form = client.get(f"/failed/{id}/retry").text
+    assert re.findall(r'name="unset:(\w+)"', form) == ["postcode"]
+    hidden = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form))
+    client.post(f"/failed/{id}/retry", data=hidden | ticked | {"value:postcode": "10117"})
+    assert queue.arguments(id)["postcode"] == expected
