@@ -128,8 +128,8 @@ class FailedJobs:
         Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
 
         A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from
-        the push. It holds its unique key again only if no other job has taken it meanwhile. Its stored steps
-        stay, and unfinished ones get the attempts of `context.retrying` back.
+        the push, or none if it had passed by then. It holds its unique key again only if no other job has taken it
+        meanwhile. Its stored steps stay, and unfinished ones get the attempts of `context.retrying` back.
 
         Args:
             rate: at most this many a second, for a service that has just recovered.

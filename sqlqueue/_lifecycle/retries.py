@@ -12,7 +12,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import Database, database_of, has_steps, now, wake_workers
-from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
+from .._database.schema import LATEST, Query, Tables, built_once
 from .._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
 from .._jobs.findings import NO_FINDINGS
 from .._jobs.own_headers import FINDINGS
@@ -110,11 +110,12 @@ def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[
 
 
 def _new_deadline(row: sa.Row[Any]) -> datetime | None:
-    if row.deadline is None:
+    # A job that was written after its deadline, such as a late link, would expire again at every retry.
+    if row.deadline is None or row.deadline <= row.created_at:
         return None
     retried_at: datetime = row.now
     allowed: timedelta = row.deadline - row.created_at
-    return retried_at + max(EARLIEST - retried_at, min(allowed, LATEST - retried_at))
+    return retried_at + min(allowed, LATEST - retried_at)
 
 
 @built_once

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from dramatiq.broker import Broker, MessageProxy
+from dramatiq.common import current_millis
 
 import dramatiq
 
@@ -172,6 +173,8 @@ class DramatiqLibrary:
         deadline = run.delivery.deadline
         if task.message["max_age"] and deadline is not None:  # a retry from the failed table moves the deadline
             message = replace(message, message_timestamp=round(deadline.timestamp() * 1000 - task.message["max_age"]))
+        elif task.message["max_age"] and not run.is_notice:  # such a retry has dropped a deadline that had passed
+            message = replace(message, message_timestamp=current_millis())
         if run.has_started_over:
             for name in RETRY_OPTIONS:
                 message.options.pop(name, None)

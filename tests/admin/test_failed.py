@@ -14,7 +14,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine
 
-from sqlqueue import Fixed, Queue, Reason
+from sqlqueue import Fixed, Queue, Reason, batch, chain
 from sqlqueue.errors import OptionError
 from tests.support.cli import done
 from tests.support.internals import INNODB, after, own_database, tables_of
@@ -293,6 +293,21 @@ def test_a_deadline_that_had_passed_is_as_far_away_as_at_the_push(queue: Queue, 
     (delivery,) = queue.claim()
     assert delivery.deadline is not None
     assert timedelta(seconds=30) < delivery.deadline - moment_of(observer) <= timedelta(seconds=61)
+
+
+@pytest.mark.parametrize("deadline", [datetime(2020, 1, 1, tzinfo=UTC), 0])
+@pytest.mark.parametrize("kind", ["link", "callback"])
+def test_a_job_that_was_written_after_its_deadline_is_retried_without_one(queue: Queue, kind: str, deadline: Any) -> None:
+    ran: list[str] = []
+    note = queue.job(name="note")(lambda text: ran.append(text))
+    rest = chain(note.options(deadline=deadline).bind("late"), note.bind("last"))
+    workflow = chain(note.bind("first"), rest) if kind == "link" else batch([note.bind("first")], on_success=rest)
+    with queue.begin() as session:
+        workflow.push(session)
+    queue.drain()
+    assert queue.failed.retry(reason="deadline_exceeded") == 1
+    queue.drain()
+    assert ran == ["first", "late", "last"]
 
 
 def test_two_operators_who_retry_one_job_at_once_make_one_job(queue: Queue, observer: Engine) -> None:
