@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import sqlalchemy as sa
 from flask import Flask
 from flask_sqlalchemy import SQLAlchemy
+from flask_sqlalchemy.session import Session as FlaskSession
 from sqlalchemy import Connection, Engine
 from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import Session
@@ -262,6 +264,42 @@ def test_flask_sqlalchemy_pushes_unless_some_models_have_another_database(
         db.session.commit()
         db.engine.dispose()
     assert job_ids(observer, queue) == [pushed.id, pushed_on_the_connection.id]
+
+
+@pytest.fixture
+def flask_db(database: Database) -> Iterator[SQLAlchemy]:
+    app = Flask("shop")
+    app.config.update(SQLALCHEMY_DATABASE_URI=database.url)
+    db = SQLAlchemy(app)
+    with app.app_context():
+        yield db
+        db.session.rollback()
+        db.engine.dispose()
+
+
+@pytest.mark.databases("sqlite")
+def test_flask_sqlalchemy_with_one_database_is_not_asked_about_its_models(flask_db: SQLAlchemy, send_invoice: JobOfNumber) -> None:
+    models = []
+    calls = []
+    for number in range(3):
+        models.append(type(f"Model{number}", (flask_db.Model,), {"id": sa.Column(sa.Integer, primary_key=True)}))
+        with patch.object(FlaskSession, "get_bind", autospec=True, side_effect=FlaskSession.get_bind) as get_bind:
+            send_invoice.push(flask_db.session, number)
+        calls.append(get_bind.call_count)
+        flask_db.session.rollback()
+    assert calls == [1, 1, 1]
+
+
+@pytest.mark.databases("sqlite")
+def test_a_router_that_overrides_that_of_flask_sqlalchemy_is_asked_about_each_model(
+    flask_db: SQLAlchemy, elsewhere: Engine, send_invoice: JobOfNumber
+) -> None:
+    class Routing(FlaskSession):
+        def get_bind(self, mapper: Any = None, *args: Any, **options: Any) -> Any:
+            return elsewhere if mapper is sa.inspect(Order) else super().get_bind(mapper, *args, **options)
+
+    with Routing(flask_db) as session, pytest.raises(NotTransactional, match="Order"):
+        send_invoice.push(session, 1)
 
 
 def test_a_sharded_session_is_refused_and_the_connection_of_a_shard_is_not(

@@ -89,6 +89,8 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
     # Routers that send reads to a replica recognize a write either by the UPDATE or by the flush.
     with simulating_flush(session):
         target = session.get_bind(clause=_update(tables))
+        if _is_only_engine_of_flask(session, target):
+            return target
         others = _binds_of_classes(session) if has_router else [*binds.items(), ("other work", session.bind or target)]
     for work, bind in others:
         # Compared by identity: a Session gives an Engine with execution options a connection of its own.
@@ -124,6 +126,16 @@ def fixed_bind(session: Session) -> sa.Engine | sa.Connection | None:
 
 def _has_router(session: Session) -> bool:
     return getattr(session.get_bind, "__func__", None) is not Session.get_bind
+
+
+def _is_only_engine_of_flask(session: Any, bind: sa.Engine | sa.Connection) -> bool:
+    """
+    Whether Flask-SQLAlchemy's own router has no other engine to choose, so that it need not be asked about each model.
+    """
+    flask = sys.modules.get("flask_sqlalchemy.session")
+    if flask is None or getattr(session.get_bind, "__func__", None) is not flask.Session.get_bind:
+        return False
+    return bool(session._db.engines == {None: bind})  # noqa: SLF001  # a session has no accessor for its extension
 
 
 def is_sharded(session: object) -> bool:
