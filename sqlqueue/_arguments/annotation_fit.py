@@ -11,7 +11,7 @@ from .annotations import unwrap
 from .codec_choice import LISTS, MAPPINGS, codec_for, is_untyped
 from .json_codecs import MAX_LEVELS
 
-__all__ = ["fits"]
+__all__ = ["fits", "members_of"]
 
 WIDER: dict[Any, tuple[type, ...]] = {bool: (int, float), int: (float,)}
 
@@ -22,8 +22,8 @@ def fits(source: Any, target: Any, levels: int = MAX_LEVELS) -> bool:
     """
     if source == target:
         return True
-    sources = _members(source)
-    targets = _members(target)
+    sources = members_of(source)
+    targets = members_of(target)
     if any(map(is_untyped, targets)):
         return not codec_for(source, {}).restores
     values = [member for member in targets if member is not NoneType]
@@ -32,12 +32,12 @@ def fits(source: Any, target: Any, levels: int = MAX_LEVELS) -> bool:
     return levels > 0 and all(any(_member_fits(member, other, levels - 1) for other in targets) for member in sources)
 
 
-def _members(annotation: Any) -> list[Any]:
+def members_of(annotation: Any) -> list[Any]:
     plain = unwrap(annotation)
     if isinstance(plain, NewType):
-        return _members(plain.__supertype__)
+        return members_of(plain.__supertype__)
     if get_origin(plain) in (Union, UnionType):
-        return [member for part in get_args(plain) for member in _members(part)]
+        return [member for part in get_args(plain) for member in members_of(part)]
     if get_origin(plain) is Literal:
         return [NoneType if value is None else Literal[value] for value in get_args(plain)]
     return [NoneType if plain is None else plain]

@@ -33,7 +33,9 @@ def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None
     for name in arguments.keys() & defaults.keys():
         with suppress(Exception):  # a default need not fit its annotation
             if serializer := serializer_of(name):
-                default = _spellings(to_json({name: serializer.encode(defaults[name])}), serializer_of)[name]
+                # In stored keys, `[]` does not count as the default `()`.
+                encoded = serializer.encode(defaults[name], converts_containers=False)
+                default = _spellings(to_json({name: encoded}), serializer_of)[name]
                 if _text(default) == _text(arguments[name]):
                     del arguments[name]
     # Arguments with a type table are nested separately, so that their key cannot collide with that of plain JSON.

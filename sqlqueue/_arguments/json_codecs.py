@@ -23,6 +23,7 @@ __all__ = [
     "MAX_LEVELS",
     "NOT_SERIALIZABLE",
     "STR_CODEC",
+    "TOO_DEEP",
     "Codec",
     "Misfit",
     "WrongType",
@@ -40,6 +41,7 @@ __all__ = [
 
 JSON: TypeAlias = "bool | int | float | str | list[JSON] | dict[str, JSON] | None"
 MAX_LEVELS = 32
+TOO_DEEP = f"is nested more than {MAX_LEVELS} levels deep, or contains itself"
 # Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set.
 MAX_DIGITS = 4300
 INT_BOUND = 10**MAX_DIGITS
@@ -171,7 +173,7 @@ def checked_container(kind: type, name: str, value: Any, levels: int) -> Any:
     if type(plain) is not kind:
         raise WrongType(value, f"not {name}")
     if levels < 1:
-        raise Misfit(f"is nested more than {MAX_LEVELS} levels deep, or contains itself")
+        raise Misfit(TOO_DEEP)
     return plain
 
 

@@ -19,9 +19,10 @@ from typing import Any, NoReturn
 
 from .._jobs.wording import type_name
 from ..errors import ArgumentError
+from .abstract_containers import with_plain_containers
 from .annotations import UnsupportedAnnotation, is_row, parts_of
 from .codec_choice import codec_for
-from .json_codecs import JSON, MAX_LEVELS, Misfit, as_dict
+from .json_codecs import JSON, MAX_LEVELS, Misfit, WrongType, as_dict
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [
@@ -93,9 +94,12 @@ class Serializer:
         self.restores: bool = self._codec.restores
         """Whether `decode` returns anything else than the JSON itself."""
 
-    def encode(self, value: Any) -> Any:
+    def encode(self, value: Any, *, converts_containers: bool = True) -> Any:
         """
         The value for `to_json` or `write_value`. It is plain JSON unless it has parts that need a type table.
+
+        Args:
+            converts_containers: accept a tuple for a `Sequence` and the like, if the value does not fit as it is.
 
         Raises:
             ArgumentError: the value cannot be serialized, or has the wrong type.
@@ -103,7 +107,18 @@ class Serializer:
         try:
             return self._codec.encode(value, MAX_LEVELS)
         except Misfit as misfit:
-            raise self._refusal(misfit) from None
+            if not converts_containers:
+                raise self._refusal(misfit) from None
+            refused = misfit
+        return self.encode(self._with_plain_containers(value, refused), converts_containers=False)
+
+    def _with_plain_containers(self, value: Any, refused: Misfit) -> Any:
+        try:
+            return with_plain_containers(value, self.annotation)
+        except Exception as error:  # the error of an application's container may quote the value
+            if isinstance(error, Misfit) and isinstance(refused, WrongType):
+                refused = error
+        raise self._refusal(refused)
 
     def decode(self, value: JSON) -> Any:
         """

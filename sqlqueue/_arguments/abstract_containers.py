@@ -1,0 +1,79 @@
+"""
+Containers that JSON lacks, where the annotation also allows a list or dict: a tuple for `Sequence[int]`, for example.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from collections import UserString
+from collections.abc import Callable, Mapping, Sequence, Set, ValuesView
+from functools import partial
+from typing import Any, TypeAlias, get_args, get_origin, get_type_hints
+
+from .annotation_fit import members_of
+from .annotations import is_event_class, is_row, is_typed_dict
+from .codec_choice import LISTS, MAPPINGS
+from .json_codecs import MAX_LEVELS, TOO_DEEP, Misfit, as_dict
+
+__all__ = ["with_plain_containers"]
+
+TEXTS = (str, bytes, bytearray, memoryview, UserString)
+
+Convert: TypeAlias = Callable[[Any, Any], Any]
+"""Takes a part of a value, and the annotation of that part."""
+
+
+def with_plain_containers(value: Any, annotation: Any, levels: int = MAX_LEVELS) -> Any:
+    """
+    A copy of the value with lists and dicts in place of such containers. What does not fit is left for its codec.
+    """
+    if levels < 0:
+        raise Misfit(TOO_DEEP)
+    fitting = [member for member in members_of(annotation) if _is_instance(value, member)]
+    if not fitting or is_row(type(value)):
+        return value
+    # A member of a union that names the value's own class goes first.
+    member = min(fitting, key=lambda member: (get_origin(member) or member) in (*LISTS, *MAPPINGS))
+    kind = get_origin(member) or member
+    convert = partial(with_plain_containers, levels=levels - 1)
+    if is_event_class(type(value)):
+        return _convert_fields(value, kind, convert) if is_event_class(kind) else value
+    if is_typed_dict(kind):
+        hints = get_type_hints(kind)
+        return {name: convert(item, hints.get(name)) for name, item in as_dict(value).items()}
+    return _convert_items(value, kind, get_args(member) or (Any,), convert)
+
+
+def _is_instance(value: Any, annotation: Any) -> bool:
+    kind = get_origin(annotation) or annotation
+    return isinstance(kind, type) and issubclass(type(value), dict if is_typed_dict(kind) else kind)
+
+
+def _convert_items(value: Any, kind: type, parts: tuple[Any, ...], convert: Convert) -> Any:
+    if kind in MAPPINGS:
+        return {key: convert(item, parts[-1]) for key, item in as_dict(value).items()}
+    # Not any iterable: a generator would be used up, and a DataFrame yields only the names of its columns.
+    if kind in LISTS and isinstance(value, Sequence | Set | ValuesView) and not isinstance(value, TEXTS):
+        # Sorted, so that a unique key does not depend on the hash seed.
+        items = sorted(value, key=repr) if isinstance(value, set | frozenset) else value
+        return [convert(item, parts[0]) for item in items]
+    if kind is tuple:
+        annotations = parts[:1] * len(value) if parts[-1] is Ellipsis else parts
+        return tuple(map(convert, value, annotations)) if len(annotations) == len(value) else value
+    return value
+
+
+def _convert_fields(value: Any, kind: Any, convert: Convert) -> Any:
+    if dataclasses.is_dataclass(kind):
+        hints = get_type_hints(kind)
+        annotations = {field.name: hints[field.name] for field in dataclasses.fields(kind)}
+    else:
+        annotations = {name: field.annotation for name, field in kind.model_fields.items()}
+    converted = copy.copy(value)
+    if converted is value:  # an immutable class may be its own copy, and the caller's value must not change
+        return value
+    for name, annotation in annotations.items():
+        # Plain assignment fails in a frozen class, and marks the field of a model as set.
+        object.__setattr__(converted, name, convert(getattr(value, name), annotation))
+    return converted
