@@ -120,6 +120,7 @@ class QueueParts:
     listeners: Listeners
     pusher: Pusher
     reports: Reports
+    controls: Controls
     changed_retries: ChangedRetries
     schedules: DeclaredSchedules
     keep_failed: float | None
@@ -241,6 +242,7 @@ class Queue(QueueNames):
             self._listeners,
             self._pusher,
             self._reports,
+            self._controls,
             self._changed_retries,
             self._declared,
             keep_failed=None if keep_failed is None else seconds(keep_failed, "keep_failed", minimum=1),
@@ -278,6 +280,7 @@ class Queue(QueueNames):
             listeners=self._listeners,
             pusher=self._pusher,
             reports=self._reports,
+            controls=self._controls,
             changed_retries=self._changed_retries,
             schedules=self._declared,
         )

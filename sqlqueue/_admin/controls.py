@@ -24,6 +24,7 @@ from .._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jo
 from .._lifecycle.suspensions import run_now
 from .._lifecycle.transition import FollowUp, Transition
 from ..errors import LockTimeout
+from .cutoffs import last_queued_id
 from .tree_cancellation import TreeCancellation
 
 __all__ = ["Controls"]
@@ -79,16 +80,20 @@ class Controls:
         with _naming_the_lock(id):
             return TreeCancellation(self._database, check_id(id), cancel).run() > 0
 
-    def clear(self, queue: str) -> int:
+    def clear(self, queue: str, last: int | None = None) -> int:
         """
         Delete the jobs of a queue that are waiting, not those that a worker holds. Returns how many.
+
+        Args:
+            last: the `last_queued_id` of a command that has started earlier.
         """
         check_queue_name(queue)
         deleted = 0
         above = 0
         tables = self._database.tables
         # Exclude jobs that are pushed meanwhile, such as the callback of a batch that this ends.
-        last = self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(tables.jobs.c.id)))) or 0
+        if last is None:
+            last = last_queued_id(self._database)
         while ids := self._database.read(partial(_waiting_ids, tables=tables, queue=queue, above=above, last=last)):
             deleted += self._transition(partial(clear_jobs, queue=queue, ids=ids))
             above = ids[-1]

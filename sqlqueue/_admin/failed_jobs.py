@@ -19,10 +19,11 @@ from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
 from .._jobs.wording import type_name
-from .._lifecycle.retries import forget_failed, retry_failed
+from .._lifecycle.retries import failed_since, forget_failed, retry_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
 from .changed_retries import ChangedRetries, RetryChanges
+from .cutoffs import failure_cutoff
 from .failed_queries import (
     Conditions,
     FailedGroup,
@@ -69,12 +70,18 @@ class FailedJobs:
     All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and
     `fair_by`. A job must match all that are given. The times are datetimes with a time zone. `error` is a part of the
     error's class or message, and `error_class` the whole class. An `id` is the one that the push returned. Methods take
-    one or several.
+    one or several. `retry` and `forget` leave the jobs that fail after the call has begun.
     """
 
     def __init__(
-        self, database: QueueDatabase, changed_retries: ChangedRetries, warn: Callable[[str], None] | None = None
+        self,
+        database: QueueDatabase,
+        changed_retries: ChangedRetries,
+        warn: Callable[[str], None] | None = None,
+        *,
+        cutoff: datetime | None = None,
     ) -> None:
+        self._cutoff = cutoff  # of a command that makes several calls
         self._changed_retries = changed_retries
         self._warn = warn or partial(log.warning, "%s")
         self._database = database
@@ -110,6 +117,8 @@ class FailedJobs:
         Count the failed jobs, up to `limit`.
         """
         where = self._matching({"queue": queue, **filters} if queue is not None else filters)
+        if self._cutoff is not None:
+            where = [*where, ~failed_since(self._tables, self._cutoff)]
         return reporting(self._database.read)(partial(count_failed, tables=self._tables, where=where, limit=limit))
 
     def retry(
@@ -158,14 +167,14 @@ class FailedJobs:
                 raise OptionError(f"{option} is about one job: give exactly one id, and neither filters nor all=True")
             return self._retry_changed(_valid_ids(given), changes, skip_cancelled=skip_cancelled)
         retried = 0
-        groups = self._selected(id, all, filters)
+        groups, cutoff = self._selected(id, all, filters)
         if skip_cancelled:
             groups = filter(None, map(self._without_cancelled, groups))
         for group in groups:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
-                if count := self._retry(ids):
+                if count := self._retry(ids, cutoff):
                     some = "" if count == len(ids) else f"{count} of "
                     log.info("manual retry of failed jobs: %s%s", some, ", ".join(map(str, ids)))
                     retried += count
@@ -182,13 +191,14 @@ class FailedJobs:
             raise OptionError(
                 "error is empty and would match nearly every failed job: give a string, or ask for all of them"
             )
-        groups = self._selected(id, all, filters)
-        return sum(self._database.write(partial(forget_failed, tables=self._tables, ids=ids)) for ids in groups)
+        groups, cutoff = self._selected(id, all, filters)
+        forget = partial(forget_failed, tables=self._tables, cutoff=cutoff)
+        return sum(self._database.write(partial(forget, ids=ids)) for ids in groups)
 
-    def _retry(self, ids: Sequence[int]) -> int:
+    def _retry(self, ids: Sequence[int], cutoff: datetime) -> int:
         def write(connection: sa.Connection) -> tuple[dict[int, str], int]:
             replayed = find_stored_errors(connection, self._tables, [self._tables.failed.c.id.in_(ids)])
-            return replayed, retry_failed(connection, self._tables, ids)
+            return replayed, retry_failed(connection, self._tables, ids, cutoff)
 
         replayed, count = self._database.write(write)
         if replayed and count:
@@ -216,14 +226,18 @@ class FailedJobs:
         wanted.check_tables(self._database.read, self._tables)
         return wanted.conditions(self._tables, self._tables.failed)
 
-    def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> Iterator[Sequence[int]]:
+    def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> tuple[Iterator[Sequence[int]], datetime]:
         """
-        The selected ids in groups, in ascending order, so that concurrent calls do not deadlock.
+        The selected ids in groups, and the cutoff. The ids ascend, so that concurrent calls do not deadlock.
         """
         where = self._matching(filters)
         if [id is not None, bool(where), all].count(True) != 1:
             raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
-        return in_groups(_valid_ids(id)) if id is not None else self._by_filter(where)
+        ids = None if id is None else _valid_ids(id)
+        cutoff = self._cutoff or failure_cutoff(self._database)
+        if ids is not None:
+            return in_groups(ids), cutoff
+        return self._by_filter([*where, ~failed_since(self._tables, cutoff)]), cutoff
 
     def _without_cancelled(self, ids: Sequence[int]) -> Sequence[int]:
         cancelled = self._database.read(partial(cancelled_among, tables=self._tables, ids=ids))

@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, has_steps, now, wake_workers
+from .._database import database_of, has_steps, now, wake_workers
 from .._database.schema import LATEST, Query, Tables, built_once
 from .._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
 from .._jobs.findings import NO_FINDINGS
@@ -26,18 +26,24 @@ from .._workflows.nesting import RETRIED, with_ancestors
 from .batches import rejoin_batches
 from .findings import store_findings
 
-__all__ = ["forget_failed", "retry_failed"]
+__all__ = ["failed_since", "forget_failed", "retry_failed"]
 
 
-def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> int:
+def failed_since(tables: Tables, cutoff: datetime | None) -> sa.ColumnElement[bool]:
+    """
+    The condition that a job has failed between the start of a bulk action and now. A later time is from a wrong clock.
+    """
+    return sa.false() if cutoff is None else tables.failed.c.failed_at.between(cutoff, now())
+
+
+def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], cutoff: datetime | None = None) -> int:
     """
     Put up to 500 jobs back as they were pushed. Returns how many: another call may have been faster.
 
     Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key
     only if that is free, and belongs to its batch unless that was cancelled.
     """
-    database = database_of(connection.dialect)
-    rows = connection.execute(_locking(tables, database), {"ids": ids}).all()
+    rows = _lock(connection, tables, _reading(tables), ids, cutoff)
     if not rows:
         return 0
     keys = _take_keys(connection, tables, rows)
@@ -74,20 +80,30 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
     return len(rows)
 
 
-def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> int:
+def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], cutoff: datetime | None = None) -> int:
     """
     Delete up to 500 failed jobs. Returns how many there were.
     """
-    database = database_of(connection.dialect)
     failed = tables.failed.c
     query = sa.select(failed.id, failed.batch_id, has_steps(tables.failed).label("has_steps"))
-    rows = connection.execute(database.lock_by_key(query, tables.failed), {"ids": ids}).all()
+    rows = _lock(connection, tables, query, ids, cutoff)
     if rows:
         delete_failed(connection, tables, [row.id for row in rows])
         delete_steps(connection, tables, [row.id for row in rows if row.has_steps])
         batches = {row.batch_id for row in rows if isinstance(row.batch_id, int)}
         erase_success(connection, tables, with_ancestors(connection, tables, batches))
     return len(rows)
+
+
+def _lock(
+    connection: sa.Connection, tables: Tables, query: Query, ids: Sequence[int], cutoff: datetime | None
+) -> list[sa.Row[Any]]:
+    """
+    Lock and read failed jobs. Those that have failed since the cutoff, perhaps for the second time, are left out.
+    """
+    query = query.add_columns(failed_since(tables, cutoff).label("is_new"))  # in WHERE, a planner might pick its index
+    rows = connection.execute(database_of(connection.dialect).lock_by_key(query, tables.failed), {"ids": ids})
+    return [row for row in rows if not row.is_new]
 
 
 def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> dict[int, str]:
@@ -119,8 +135,7 @@ def _new_deadline(row: sa.Row[Any]) -> datetime | None:
 
 
 @built_once
-def _locking(tables: Tables, database: Database) -> Query:
+def _reading(tables: Tables) -> Query:
     columns = tables.failed.c["id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"]
     has_findings = tables.failed.c.headers.contains(FINDINGS.name).label("has_findings")
-    query = sa.select(*columns, has_findings, has_steps(tables.failed).label("has_steps"), now().label("now"))
-    return database.lock_by_key(query, tables.failed)
+    return sa.select(*columns, has_findings, has_steps(tables.failed).label("has_steps"), now().label("now"))

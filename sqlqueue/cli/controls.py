@@ -9,8 +9,11 @@ from collections.abc import Sequence
 
 import click
 
+from .._admin.cutoffs import last_queued_id
 from .._consumer.deliveries import check_queues
+from .._queue import parts_of
 from .app import WrongUsage, open_queue, takes_database
+from .cutoffs import open_with_cutoff
 from .output import add_to_total, plural, printable
 
 
@@ -27,10 +30,10 @@ def clear(queues: Sequence[str], force: bool) -> None:
     names = check_queues(queues)
     if not force:
         raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} permanently: add --force to confirm")
-    queue = open_queue()
+    queue, last_id = open_with_cutoff(last_queued_id)
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
-        count = queue.clear(name)
+        count = parts_of(queue).controls.clear(name, last_id)
         add_to_total("deleted", count)
         click.echo(f"{name}: {plural(count, 'job')} deleted")
         _suggest(name, with_jobs, "has jobs")

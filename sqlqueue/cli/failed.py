@@ -8,13 +8,13 @@ import json
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from datetime import timedelta
 from functools import partial
 from typing import Any
 
 import click
 
 from .._admin.changed_retries import RetryChanges
+from .._admin.cutoffs import failure_cutoff
 from .._admin.failed_jobs import FailedJobs
 from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
@@ -23,6 +23,7 @@ from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, tell, with_options
 from .changed_retry import read_assignments, retry_changed
+from .cutoffs import open_with_cutoff
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     add_to_total,
@@ -223,11 +224,11 @@ def retry(
     if change is not None and (len(set(ids)) != 1 or everything or _has_filters(filters)):
         raise WrongUsage(f"{change} is about one job: give exactly one --id, and neither filters nor --all")
     _check_selection(ids, filters, everything)
-    queue = open_queue(needs_app=bool(assignments or unset))
+    queue, cutoff = open_with_cutoff(failure_cutoff, needs_app=bool(assignments or unset))
     if assignments or unset:
         load_jobs(queue)
     parts = parts_of(queue)
-    failures = FailedJobs(parts.database, parts.changed_retries, lambda text: tell(logging.WARNING, printable(text)))
+    failures = FailedJobs(parts.database, parts.changed_retries, _warn, cutoff=cutoff)
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -267,17 +268,19 @@ def forget(
     """
     ids = (*ids, *more_ids)
     _check_selection(ids, filters, everything)
-    failures = open_queue().failed
+    queue, cutoff = open_with_cutoff(failure_cutoff)
+    parts = parts_of(queue)
+    failures = FailedJobs(parts.database, parts.changed_retries, cutoff=cutoff)
     if dry_run:
         _print_count(_count(failures, ids, filters), "would be deleted")
         return
-    if everything and not yes and (newest := failures.list(limit=1)):
-        # The confirmation does not cover jobs that fail while the prompt is open.
-        filters = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}
-        everything = False
-        count = failures.count(**filters)
+    if everything and not yes and (count := failures.count()):
         click.confirm(f"Delete {plural(count, 'failed job')} permanently? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
+
+
+def _warn(text: str) -> None:
+    tell(logging.WARNING, printable(text))
 
 
 def _is_cancelled(failures: FailedJobs, id: int) -> bool:

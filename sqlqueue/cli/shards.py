@@ -7,30 +7,38 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
-from typing import Any
+from typing import Any, TypeAlias
 
 import click
 
 from .._admin.shards import ask_shards
 from .._database import missing_file
+from .._database.queue_database import QueueDatabase
 from .._queue import Queue, parts_of
 from .errors import Failure, NotHere, WrongUsage, in_one_line
 from .output import COLLECTED, Collected, print_json
 
-__all__ = ["CURRENT_SHARD", "HasShards", "on_all_shards"]
+__all__ = ["CURRENT_SHARD", "FIRST_ANSWER", "HasShards", "on_all_shards"]
 
 CURRENT_SHARD = "sqlqueue.shard"
+FIRST_ANSWER = "sqlqueue.first_answer"
 ID_OPTIONS = ("id", "ids", "more_ids", "batch", "before_id")
+
+Question: TypeAlias = Callable[[QueueDatabase], object]
 
 
 class HasShards(Exception):
     """
     Raised by `open_queue`, before the command has done anything.
+
+    Args:
+        ask_first: what all shards are asked at once, before the command runs on those that have answered.
     """
 
-    def __init__(self, queue: Queue, *, one_is_enough: bool) -> None:
+    def __init__(self, queue: Queue, *, one_is_enough: bool, ask_first: Question = QueueDatabase.now) -> None:
         self.shards: Mapping[str, Queue] = parts_of(queue).shards
         self.one_is_enough: bool = one_is_enough
+        self.ask_first: Question = ask_first
 
 
 def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
@@ -42,10 +50,11 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
         except HasShards as error:
             shards = error.shards
             one_is_enough = error.one_is_enough
+            ask_first = error.ask_first
         if any(options.get(name) for name in ID_OPTIONS):
             raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(shards)}")
         as_json = options.get("as_json", False)
-        results, errors = _run_on_each(shards, partial(command, **options), has_headings=not as_json)
+        results, errors = _run_on_each(shards, ask_first, partial(command, **options), has_headings=not as_json)
         failed = {name: error.message for name, error in errors.items() if not (results and isinstance(error, NotHere))}
         totals: Counter[str] = Counter()
         for result in results.values():
@@ -65,14 +74,15 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def _run_on_each(
-    shards: Mapping[str, Queue], command: Callable[[], None], *, has_headings: bool
+    shards: Mapping[str, Queue], ask_first: Question, command: Callable[[], None], *, has_headings: bool
 ) -> tuple[dict[str, Collected], dict[str, Failure]]:
     meta = click.get_current_context().meta
     results: dict[str, Collected] = {}
     errors: dict[str, Failure] = {}
-    for name, answer in ask_shards(shards, lambda name: _ping(shards[name])).items():
+    for name, answer in ask_shards(shards, lambda name: _ask(shards[name], ask_first)).items():
         result = Collected()
         meta[CURRENT_SHARD] = shards[name]
+        meta[FIRST_ANSWER] = answer
         meta[COLLECTED] = result
         if has_headings:
             click.echo(f"-- shard {name}")  # a comment in the output of `migrate --sql`
@@ -94,10 +104,11 @@ def _run_on_each(
     return results, errors
 
 
-def _ping(shard: Queue) -> None:
+def _ask(shard: Queue, question: Question) -> object:
     database = parts_of(shard).database
-    if missing_file(database.engine) is None:  # connecting would create a missing SQLite file
-        database.now()
+    if missing_file(database.engine) is not None:  # connecting would create a missing SQLite file
+        return None
+    return question(database)
 
 
 def _summary(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:

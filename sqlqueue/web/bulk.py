@@ -12,10 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import islice
+from typing import TypeAlias
 
-import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
 
+from .._admin.cutoffs import failure_cutoff, last_queued_id
+from .._admin.failed_jobs import FailedJobs
 from .._admin.failed_queries import cancelled_among
 from .._admin.job_filter import MAX_ID, JobFilter
 from .._database import in_groups
@@ -36,17 +38,19 @@ MAX_RATE = 1_000_000
 WAITS = (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)
 """The waits that "Run" does not end."""
 
+Apply: TypeAlias = Callable[[Sequence[int]], int]
+"""Changes the jobs with these ids, and returns how many it has changed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Action:
     """
-    Something that can be done to many jobs. `apply` returns how many it has changed.
+    Something that can be done to many jobs.
     """
 
     verb: str
     done: str
     consequence: str
-    apply: Callable[[Queue, Sequence[int]], int]
     on_failed: bool
 
 
@@ -59,20 +63,10 @@ def _cancel(queue: Queue, ids: Sequence[int]) -> int:
 
 
 ACTIONS = {
-    "retry": Action(
-        "Retry",
-        "retried",
-        "They start again with their first attempt.",
-        lambda queue, ids: queue.failed.retry(id=ids),
-        True,
-    ),
-    "forget": Action(
-        "Delete", "deleted", "This cannot be undone.", lambda queue, ids: queue.failed.forget(id=ids), True
-    ),
-    "cancel": Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", _cancel, False),
-    "run": Action(
-        "Run", "made due", "They become due at once.", lambda queue, ids: sum(map(queue.run_now, ids)), False
-    ),
+    "retry": Action("Retry", "retried", "They start again with their first attempt.", on_failed=True),
+    "forget": Action("Delete", "deleted", "This cannot be undone.", on_failed=True),
+    "cancel": Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", on_failed=False),
+    "run": Action("Run", "made due", "They become due at once.", on_failed=False),
 }
 
 
@@ -85,12 +79,8 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
     is_retry = action is ACTIONS["retry"]
     skips_cancelled = is_retry and given.get("skip_cancelled") == "yes"
-    if skips_cancelled:
-        action = replace(action, apply=lambda queue, ids: queue.failed.retry(id=ids, skip_cancelled=True))
     is_run = action is ACTIONS["run"]
     skips_sleeps = is_run and given.get("skip_wait") == "yes"
-    if skips_sleeps:
-        action = replace(action, apply=lambda queue, ids: sum(queue.run_now(id, skip_wait=True) for id in ids))
     rate = _rate(given.get("rate"))
     if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
         return "nothing was selected"
@@ -105,7 +95,8 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     total = 1 if len(ids) == 1 else view.integer("total")
     if total is None:
         criteria = {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"}
-        total = len(ids) or _count_and_pin(view, table, wanted, fields)
+        wanted = _pin(view, wanted, fields)
+        total = len(ids) or view.search().count(wanted).total()
         if not total:
             return "no job matches any more"
         fields["total"] = total
@@ -121,10 +112,17 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
 
     progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
     rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
+    failures = FailedJobs(view.parts.database, view.parts.changed_retries, cutoff=wanted.before)
+    changes: dict[Action, Apply] = {
+        ACTIONS["retry"]: lambda group: failures.retry(id=group, skip_cancelled=skips_cancelled),
+        ACTIONS["forget"]: lambda group: failures.forget(id=group),
+        ACTIONS["cancel"]: lambda group: _cancel(view.queue, group),
+        ACTIONS["run"]: lambda group: sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in group),
+    }
     remaining = (id for id in sorted(ids) if id > progress.after_id) if ids else view.search().ids(table, rest)
     problem = None
     try:
-        if not _step(view.queue, action, remaining, progress, rate):
+        if not _step(action, changes[action], remaining, progress, rate):
             cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
             waiting = _count_suspended(view, ids, replace(rest, after_id=None), WAITS) if is_run else 0
             return _closing_note(action, progress, cancelled, waiting)
@@ -147,16 +145,20 @@ class _Progress:
     after_id: int
 
 
-def _count_and_pin(view: View, table: sa.Table, wanted: JobFilter, fields: dict[str, object]) -> int:
+def _pin(view: View, wanted: JobFilter, fields: dict[str, object]) -> JobFilter:
     """
-    Count the matches, and add form fields that exclude jobs which are pushed or fail after this count.
+    Exclude the jobs that are pushed or fail from now on. Returns that filter, and adds its bounds to the form's fields.
     """
-    last_id = view.read(lambda connection, _: connection.scalar(sa.select(sa.func.max(table.c.id)))) or 0
-    moment = view.parts.database.now()
-    before = min(wanted.before or moment, moment) if wanted.state == "failed" else wanted.before
+    before = wanted.before
+    last_id = MAX_ID
+    if wanted.state == "failed":
+        cutoff = failure_cutoff(view.parts.database)
+        before = min(before or cutoff, cutoff)
+    else:
+        last_id = last_queued_id(view.parts.database)
     fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None}
     fields["last_id"] = last_id
-    return view.search().count(replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))).total()
+    return replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))
 
 
 def _count_cancelled(view: View, ids: Sequence[int], wanted: JobFilter) -> int:
@@ -183,7 +185,7 @@ def _closing_note(action: Action, progress: _Progress, cancelled: int, waiting: 
     return "; ".join(notes)
 
 
-def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress, rate: float | None) -> bool:
+def _step(action: Action, apply: Apply, ids: Iterator[int], progress: _Progress, rate: float | None) -> bool:
     """
     Change jobs for about a second, never more than were confirmed. Returns whether any are left.
     """
@@ -193,7 +195,7 @@ def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress,
         size = max(min(size, int(rate / 10)), 1)
     while group := list(islice(ids, max(min(size, progress.total - progress.seen), 0))):
         began = time.monotonic()
-        progress.changed += action.apply(queue, group)
+        progress.changed += apply(group)
         progress.seen += len(group)
         progress.after_id = group[-1]
         if progress.seen == progress.total:

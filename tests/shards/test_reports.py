@@ -8,6 +8,7 @@ import json
 import re
 import socket
 
+import click
 import pytest
 import sqlalchemy as sa
 from starlette.applications import Starlette
@@ -16,6 +17,7 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Queue, Worker
 from sqlqueue.prometheus import Metrics
+from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.support.apps import sharded_shop as shop
 from tests.support.apps.sharded_shop import cli
@@ -34,6 +36,23 @@ def queue(deploy):
     for name in ("eu", "us", "us"):
         cli(f"push write --shard {name}")
     return deploy()
+
+
+@pytest.mark.parametrize("command", ["failed retry --all", "failed forget --all --yes", "clear default --force"])
+def test_a_bulk_command_leaves_what_reaches_a_later_shard_meanwhile(queue, monkeypatch, command):
+    def meanwhile(text="", **options):
+        said.append(text)
+        if text == "-- shard us":
+            with us.begin() as session:
+                late.extend(us.push_named(session, "write", {}).id for _ in range(2))
+            us.cancel(late[0])
+
+    us, late, said = queue.shard("us"), [], []
+    Clock(queue).advance(1)
+    monkeypatch.setattr(click, "echo", meanwhile)
+    cli(command)
+    assert [us.lookup(id).state for id in late] == ["failed", "pending"]
+    assert "had been cancelled" not in "".join(said)
 
 
 def test_status_has_each_shard_and_the_total(queue):

@@ -16,6 +16,7 @@ from playwright.sync_api import Page, Route, expect
 from starlette.testclient import TestClient
 
 from sqlqueue import Queue, Sensitive
+from sqlqueue.testing import Clock
 from sqlqueue.web import bulk, dashboard, pages, view
 from tests.support.cli import done
 from tests.support.internals import report_cache, tables_of
@@ -53,6 +54,18 @@ def test_only_the_jobs_that_were_counted_are_changed(client: TestClient, queue: 
     queue.failed.forget(id=ids[5])
     assert "699 jobs deleted; 1 had changed meanwhile" in confirm(client, question)
     assert [job.id for job in queue.failed.list()] == [late]
+
+
+@pytest.mark.parametrize("action", ["retry", "forget"])
+def test_a_selected_job_that_has_failed_again_is_left(client: TestClient, queue: Queue, engine: sa.Engine, action: str) -> None:
+    ids = put(engine, queue, 2)
+    assert all(map(queue.cancel, ids))
+    Clock(queue).advance(1)
+    form = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', ask(client, do=action, id=ids)))
+    queue.failed.retry(id=ids[1])
+    queue.cancel(ids[1])
+    assert "1 had changed meanwhile" in ask(client, **form | {"id": ids})
+    assert [job.id for job in queue.failed.list()] == ids[1:]
 
 
 @pytest.mark.databases("sqlite")

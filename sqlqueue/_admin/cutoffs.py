@@ -1,0 +1,32 @@
+"""
+Where a bulk action ends. It reads its cutoff as it starts, and leaves the jobs that are pushed or fail later.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+import sqlalchemy as sa
+
+from .._database import now
+from .._database.queue_database import QueueDatabase
+from .._database.schema import EARLIEST, FAR
+
+__all__ = ["failure_cutoff", "last_queued_id"]
+
+
+def last_queued_id(database: QueueDatabase) -> int:
+    query = sa.select(sa.func.max(database.tables.jobs.c.id))
+    return database.read(lambda connection: connection.scalar(query)) or 0
+
+
+def failure_cutoff(database: QueueDatabase) -> datetime:
+    """
+    The instant after the newest failure. Ids would not do, because an old job can fail at any time.
+
+    It is not the present time, which on SQLite a job may share that has just failed.
+    """
+    failed_at = database.tables.failed.c.failed_at
+    query = sa.select(failed_at).where(failed_at <= now()).order_by(failed_at.desc()).limit(1)
+    newest: datetime | None = database.read(lambda connection: connection.scalar(query), autocommit=True)
+    return EARLIEST if newest is None else min(newest, FAR) + timedelta.resolution  # a damaged time reads as the latest
