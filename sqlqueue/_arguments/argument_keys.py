@@ -13,12 +13,14 @@ from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
 from typing import Any
 
+from ..errors import ArgumentError
 from .class_codecs import exact_seconds
 from .json_codecs import JSON, JSON_TYPES
-from .serialization import RESERVED, Serializer, to_json, with_types
+from .serialization import RESERVED, Serializer, encode_untyped, read_value, to_json, with_types, write_value
+from .unset_fields import with_unset
 from .untyped import UNTYPED_CODEC, split
 
-__all__ = ["arguments_key", "literal_arguments_key"]
+__all__ = ["arguments_key", "literal_arguments_key", "payload_in_full"]
 
 MAX_PLAIN_DIGITS = 100  # longer decimals are written with an exponent
 
@@ -34,7 +36,7 @@ def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None
         with suppress(Exception):  # a default need not fit its annotation
             if serializer := serializer_of(name):
                 # In stored keys, `[]` does not count as the default `()`.
-                encoded = serializer.encode(defaults[name], converts_containers=False)
+                encoded = serializer.in_full().encode(defaults[name], converts_containers=False)
                 default = _spellings(to_json({name: encoded}), serializer_of)[name]
                 if _text(default) == _text(arguments[name]):
                     del arguments[name]
@@ -42,6 +44,21 @@ def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None
     plain = {name: spelling for name, (is_typed, spelling) in arguments.items() if not is_typed}
     typed = {name: spelling for name, (is_typed, spelling) in arguments.items() if is_typed}
     return _digest(plain | {RESERVED: typed} if typed else plain)
+
+
+def payload_in_full(payload: str, serializer_of: Callable[[str], Serializer | None]) -> str:
+    """
+    The payload with the unset fields of its models, which count for its key.
+    """
+    arguments = with_types(json.loads(payload), "unique")
+    for name, short in arguments.items():
+        serializer = serializer_of(name)
+        if serializer is not None and serializer.omits_unset:
+            with suppress(ArgumentError):  # it was pushed by name, or a default does not fit its annotation
+                restored = serializer.decode(short)
+                full = read_value(write_value(serializer.in_full().encode(restored)), name)
+                arguments[name] = with_unset(short, restored, full)
+    return to_json(encode_untyped(arguments))
 
 
 def _spellings(payload: str, serializer_of: Callable[[str], Serializer | None]) -> dict[str, tuple[bool, JSON]]:

@@ -32,6 +32,7 @@ from .json_codecs import (
     checked_container,
     scalar_codec,
 )
+from .unset_fields import without_unset
 
 __all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
 
@@ -204,12 +205,13 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], unt
     return Codec(kind.__name__, write, restore, frozenset((dict,)))
 
 
-def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
+def pydantic_codec(annotation: Any, untyped: Codec, *, omits_unset: bool) -> Codec:
     """
     Let pydantic convert the values. A value that would come back changed from JSON is refused.
 
     Args:
         untyped: the codec for a container whose annotation leaves the types of its items open, such as a bare `tuple`.
+        omits_unset: leave out the unset fields of models.
     """
     name = annotation.__name__ if isinstance(annotation, type) else str(annotation)
     try:
@@ -227,6 +229,7 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
     # Models are written by the names of their fields where pydantic can read those (2.11), else by alias.
     reads_names = "by_name" in inspect.signature(adapter.validate_json).parameters
     names = {"by_alias": True, "by_name": True} if reads_names else {}
+    changed = f"is a {name} that would come back changed from JSON"
 
     def encode(value: Any, levels: int) -> Any:
         if isinstance(annotation, type):
@@ -251,10 +254,22 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
     def dump(value: Any, levels: int) -> Any:
         dumped = _guarded(dump_python, value, f"cannot be written as {name}")
         written = any_json(dumped, levels)
+        if omits_unset:
+            short = without_unset(value, written, partial(restore_unchanged, value, written))
+            if short is not written:
+                return short
         # A SecretStr is written as asterisks, an excluded field not at all, NaN as null.
         if not comes_back(value, written, levels):
-            raise Misfit(f"is a {name} that would come back changed from JSON")
+            raise Misfit(changed)
         return written
+
+    def restore_unchanged(value: Any, full: JSON, short: JSON) -> Any:
+        restored = validate(short)
+        # With fewer fields, a union may choose the value's base class.
+        keeps_class = type(restored) is type(value) or type(restored) is type(validate(full))
+        if not keeps_class or not _is_same(value, restored):
+            raise Misfit(changed)
+        return restored
 
     def validate(value: Any) -> Any:
         text = None

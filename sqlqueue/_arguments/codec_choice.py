@@ -12,7 +12,8 @@ import typing
 from collections import abc
 from collections.abc import Callable
 from enum import Enum
-from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeVar, Union
+from functools import partial
+from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeAlias, TypeVar, Union
 
 from .annotations import UnsupportedAnnotation, alias_value, is_alias, is_typed_dict, parts_of
 from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
@@ -25,6 +26,8 @@ __all__ = ["LISTS", "MAPPINGS", "codec_for", "is_untyped"]
 LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
 MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
 
+CodecOf: TypeAlias = Callable[[Any], Codec]
+
 
 def is_untyped(annotation: Any) -> bool:
     if annotation is inspect.Parameter.empty or annotation is Any or annotation is object:
@@ -33,12 +36,13 @@ def is_untyped(annotation: Any) -> bool:
     return isinstance(annotation, TypeVar | ForwardRef)
 
 
-def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
+def codec_for(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool = False) -> Codec:
     """
     Build the codec for an annotation.
 
     Args:
         known: the codecs of classes and aliases that are being read. One may refer to itself.
+        omits_unset: leave out the unset fields of pydantic models.
     """
     if is_untyped(annotation):
         return UNTYPED_CODEC
@@ -50,12 +54,14 @@ def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
         if is_class and isinstance(kind, type) and issubclass(annotation, kind) and issubclass(kind, annotation):
             return codec
     if is_alias(annotation):
-        return _read_alias(annotation, known)
+        return _read_alias(annotation, known, omits_unset=omits_unset)
+    of = partial(codec_for, known=known, omits_unset=omits_unset)
+    by_pydantic = partial(pydantic_codec, untyped=UNTYPED_CODEC, omits_unset=omits_unset)
     if not is_class:
-        return _read_form(annotation, lambda part: codec_for(part, known))
+        return _read_form(annotation, of, by_pydantic)
     if annotation not in known:
         known[annotation] = _reference(annotation.__name__, annotation, known, frozenset((dict,)), restores=True)
-        known[annotation] = _read_class(annotation, lambda part: codec_for(part, known))
+        known[annotation] = _read_class(annotation, of, by_pydantic)
     return known[annotation]
 
 
@@ -73,11 +79,11 @@ def _reference(name: str, annotation: Any, known: dict[Any, Codec], reads: froze
     return Codec(name, encode, decode, reads, restores)
 
 
-def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
+def _read_alias(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool) -> Codec:
     alias = typing.get_origin(annotation) or annotation
     value = alias_value(annotation)
     if not any(part is alias for part in parts_of(alias_value(alias), [])):
-        return codec_for(value, known)
+        return codec_for(value, known, omits_unset=omits_unset)
     if annotation in known:
         return known[annotation]
 
@@ -85,7 +91,7 @@ def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
     # stop growing.
     reference = _reference(alias.__name__, annotation, known, frozenset(), restores=False)
     while True:
-        codec = codec_for(value, known | {annotation: reference})
+        codec = codec_for(value, known | {annotation: reference}, omits_unset=omits_unset)
         reads = reference.reads | codec.reads
         grown = dataclasses.replace(reference, reads=reads, restores=reference.restores or codec.restores)
         if grown == reference:
@@ -94,7 +100,7 @@ def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
         reference = grown
 
 
-def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: PLR0911  # one for each form
+def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # noqa: PLR0911  # one for each form
     """
     Read an annotation that is made of others: `list[…]`, `… | None`.
     """
@@ -110,7 +116,7 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
         values = list(zip(kinds, parts, strict=True))
         return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=values)
     if origin in (Union, types.UnionType):
-        return _read_union(annotation, [of(part) for part in parts])
+        return _read_union(annotation, [of(part) for part in parts], by_pydantic)
     if origin in (*LISTS, *MAPPINGS) and not parts:  # typing.List
         return of(origin)
     if origin in LISTS:
@@ -119,21 +125,21 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
         key = UNTYPED_KEY_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
         if key.reads == {str}:
             return dict_codec(origin.__name__, key, of(parts[1]))
-    return pydantic_codec(annotation, UNTYPED_CODEC)
+    return by_pydantic(annotation)
 
 
-def _read_union(annotation: Any, members: list[Codec]) -> Codec:
+def _read_union(annotation: Any, members: list[Codec], by_pydantic: CodecOf) -> Codec:
     for member in members:
         shared = frozenset(kind for other in members if other is not member for kind in other.reads & member.reads)
         if not member.restores or not shared:
             continue
         if shared <= {dict, list}:  # pydantic looks inside
-            return pydantic_codec(annotation, UNTYPED_CODEC)
+            return by_pydantic(annotation)
         raise UnsupportedAnnotation("the types of this union look the same in JSON, and could not be told apart")
     return union_codec(members)
 
 
-def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
+def _read_class(kind: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
     if kind in LISTS:
         return sequence_codec(kind, UNTYPED_CODEC)
     if kind in MAPPINGS:
@@ -145,7 +151,7 @@ def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
         return enum_codec(kind)
     is_dataclass = dataclasses.is_dataclass(kind)
     if not is_dataclass and not is_typed_dict(kind):
-        return pydantic_codec(kind, UNTYPED_CODEC)
+        return by_pydantic(kind)
     hints = typing.get_type_hints(kind, include_extras=True)
     if is_dataclass:
         parameters = inspect.signature(kind).parameters

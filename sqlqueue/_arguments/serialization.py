@@ -70,14 +70,15 @@ class Serializer:
     Turns the values of one parameter, or one kind of event, into JSON and back.
     """
 
-    __slots__ = ("_codec", "_place", "annotation", "is_sensitive", "restores")
+    __slots__ = ("_codec", "_in_full", "_place", "annotation", "is_sensitive", "omits_unset", "restores")
 
-    def __init__(self, place: str, annotation: Any) -> None:
+    def __init__(self, place: str, annotation: Any, *, omits_unset: bool = False) -> None:
         """
         Build the codec for an annotation.
 
         Args:
             place: what error messages call the value.
+            omits_unset: leave out the unset fields of pydantic models. The reader needs the annotation then.
 
         Raises:
             UnsupportedAnnotation: its values cannot be serialized.
@@ -86,13 +87,25 @@ class Serializer:
         self._place = place
         self.annotation: Any = annotation
         self.is_sensitive: bool = False
+        self.omits_unset: bool = False
+        """False also if the annotation has no model."""
+        self._in_full: Serializer | None = None
         for part in parts_of(annotation, []):
             if is_row(part):
                 raise UnsupportedAnnotation(f"{part.__name__} is an ORM model: pass its id, and load it in the handler")
             self.is_sensitive |= part is Sensitive or type(part) is Sensitive
-        self._codec = codec_for(annotation, {})
+            self.omits_unset |= omits_unset and hasattr(part, "model_fields")
+        self._codec = codec_for(annotation, {}, omits_unset=self.omits_unset)
         self.restores: bool = self._codec.restores
         """Whether `decode` returns anything else than the JSON itself."""
+
+    def in_full(self) -> Serializer:
+        """
+        The serializer of the same annotation that writes all fields of models.
+        """
+        if self.omits_unset and self._in_full is None:
+            self._in_full = Serializer(self._place, self.annotation)
+        return self._in_full or self
 
     def encode(self, value: Any, *, converts_containers: bool = True) -> Any:
         """
@@ -114,7 +127,7 @@ class Serializer:
 
     def _with_plain_containers(self, value: Any, refused: Misfit) -> Any:
         try:
-            return with_plain_containers(value, self.annotation)
+            return with_plain_containers(value, self.annotation, omits_unset=self.omits_unset)
         except Exception as error:  # the error of an application's container may quote the value
             if isinstance(error, Misfit) and isinstance(refused, WrongType):
                 refused = error

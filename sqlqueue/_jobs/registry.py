@@ -259,13 +259,16 @@ class Registry:
         return job
 
     def arguments_key(self, name: str, payload: str, /) -> str:
+        return self._arguments_keys(name, payload)[0]
+
+    def _arguments_keys(self, name: str, payload: str) -> list[str]:
         """
-        The key of `unique=True`. Without the job's code, the types and defaults of its arguments are unknown.
+        `Signature.keys_of` of a job. Without the job's code, the types and defaults of its arguments are unknown.
         """
         try:
-            return self.find(name).signature.key_of(payload)
+            return self.find(name).signature.keys_of(payload)
         except (UnknownJob, RegistrationError):
-            return arguments_key(payload, lambda name: None, {})
+            return [arguments_key(payload, lambda name: None, {}), literal_arguments_key(payload)]
 
     def unique_keys(self, name: str, payload: str, /) -> Spellings:
         """
@@ -282,9 +285,12 @@ class Registry:
             if task_entry(stored):
                 payload = arguments_only(stored)
                 is_secret = is_secret and (self.is_sensitive(name) or not self.knows(name))
-        plain = stored_key(self.arguments_key(name, payload), name)
-        literal = stored_key(literal_arguments_key(payload), name)
-        former = [literal, *self.keyring.keyed(literal)] if literal != plain else []
+        current, *earlier = dict.fromkeys(self._arguments_keys(name, payload))
+        plain = stored_key(current, name)
+        former: list[str] = []
+        for key in earlier:
+            spelling = stored_key(key, name)
+            former += [spelling, *self.keyring.keyed(spelling)]
         keyed = self.keyring.keyed(plain)
         if not keyed:
             return Spellings([plain], former)
@@ -578,6 +584,8 @@ class Registry:
             parameter, annotation = job.signature.sole_parameter()
             payload = {parameter: encoded}
             if annotation is not kind:  # a subscriber by name has a class of its own, which may have other fields
+                if _serializer(kind).omits_unset:
+                    payload = {parameter: _serializer(kind).in_full().encode(event)}
                 job.signature.decode(from_json(to_json(payload)))
             yield job, payload, _serializer(kind).is_sensitive
 
@@ -596,7 +604,7 @@ def _merge(routes: Mapping[str, Options], job: Job[..., Any] | None, *names: str
 @lru_cache(maxsize=256)
 def _serializer(kind: type) -> Serializer:
     try:
-        return Serializer(kind.__qualname__, kind)
+        return Serializer(kind.__qualname__, kind, omits_unset=True)
     except NameError as error:
         raise UnresolvedAnnotations(f"{kind.__qualname__} cannot be an event: {error}.") from None
     except UnsupportedAnnotation as error:

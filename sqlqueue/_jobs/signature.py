@@ -15,7 +15,7 @@ from typing import Annotated, Any, Optional, ParamSpecArgs, ParamSpecKwargs, Typ
 
 from .._arguments.annotation_fit import fits
 from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
-from .._arguments.argument_keys import arguments_key
+from .._arguments.argument_keys import arguments_key, literal_arguments_key, payload_in_full
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import MESSAGE, RESERVED, REST, Serializer, shown_name, with_types
 from .._arguments.task_payloads import native_call, task_entry
@@ -82,6 +82,8 @@ class Signature:
 
     knows_types: bool = True
     """False if only the names of the arguments count."""
+    result_omits_unset: bool = False
+    """Whether unset fields are left out of a result. A job's result is also read without its annotation."""
     is_async: bool
     """Whether calling the function returns a coroutine."""
     takes_context: bool
@@ -330,19 +332,25 @@ class Signature:
                     members = get_args(annotation)
                     values = tuple(arg for arg in members if not (isinstance(arg, type) and issubclass(arg, Exception)))
                     annotation = Union[values]  # noqa: UP007  # not every annotation supports |
-                self._result = Serializer(f"{self._name}(): the result", annotation)
+                self._result = Serializer(
+                    f"{self._name}(): the result", annotation, omits_unset=self.result_omits_unset
+                )
             except NameError as error:
                 raise UnresolvedAnnotations(f"{self._name}: its return annotation cannot be used ({error}).") from error
             except (UnsupportedAnnotation, AttributeError, TypeError) as error:
                 raise RegistrationError(f"{self._name}: its return annotation cannot be used ({error})") from error
         return self._result
 
-    def key_of(self, payload: str) -> str:
+    def keys_of(self, payload: str) -> list[str]:
         """
-        The key of `unique=True` for these arguments.
+        The key of `unique=True` for these arguments, and then those that earlier releases may have stored for them.
         """
         self.resolve()
-        return arguments_key(payload, self._serializer_of, self._defaults)
+        full = payload_in_full(payload, self._serializer_of) if self._has_models else payload
+        keys = [arguments_key(full, self._serializer_of, self._defaults), literal_arguments_key(full)]
+        if full != payload:  # up to release 0.6, the fields that a push by name or a schedule lacked did not count
+            keys += [arguments_key(payload, self._serializer_of, self._defaults), literal_arguments_key(payload)]
+        return keys
 
     def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """
@@ -448,6 +456,7 @@ class Signature:
     def _store(self, arguments: list[Parameter], serializers: dict[str, Serializer]) -> None:
         named = [parameter for parameter in arguments if parameter.kind not in VARIADIC]
         self._names = tuple(serializers)
+        self._has_models = any(serializer.omits_unset for serializer in serializers.values())
         annotated = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive)
         self._sensitive = annotated | self._marked
         self._variadic: dict[object, str] = {arg.kind: arg.name for arg in arguments if arg.kind in VARIADIC}
@@ -512,7 +521,7 @@ class Signature:
                 annotation = Annotated[Any, annotation]  # it may hold the mark Sensitive
             if parameter.kind is Parameter.VAR_POSITIONAL:
                 annotation = GenericAlias(list, annotation)
-            serializer = Serializer(f"{self._name}(): {parameter.name}", annotation)
+            serializer = Serializer(f"{self._name}(): {parameter.name}", annotation, omits_unset=True)
             serializer.is_sensitive |= self._is_marked(parameter)
             return serializer
         except UnsupportedAnnotation as unsupported:

@@ -163,6 +163,7 @@ class StepSignature(Signature):
     How the function of a step takes a context and a session, and what it returns.
     """
 
+    result_omits_unset = True
     has_secrets: bool = False
     """A parameter is marked `Sensitive`."""
 

@@ -10,7 +10,9 @@ from types import MappingProxyType
 from typing import Annotated, Any, NotRequired, TypedDict
 
 import pytest
+import sqlalchemy as sa
 from pydantic import BaseModel
+from sqlalchemy.orm import registry
 from starlette.datastructures import FormData
 
 from sqlqueue import ArgumentError, Queue
@@ -37,6 +39,11 @@ class Entry(TypedDict):
 class Cart(BaseModel):
     ids: Sequence[int]
     note: Any = None
+
+
+class Broken(tuple):
+    def __iter__(self):
+        raise ValueError("secret")
 
 
 def taking(queue, annotation, got=None):
@@ -90,6 +97,7 @@ REFUSED = [
     (tuple[Sequence[int]], ((1,), (2,)), "tuple"),
     (Mapping[str, str], FormData([("a", "1"), ("a", "2")]), "several values for one key"),
     (Cart, Cart(ids=(1,), note=(2,)), "would come back changed"),
+    pytest.param(Sequence[int], Broken(), "not Sequence", id="broken"),
     (Basket, OwnCopy((1,)), "not Sequence"),
 ]
 
@@ -103,3 +111,33 @@ def test_a_container_that_does_not_fit_or_would_lose_something_is_refused(annota
 def test_a_tuple_has_the_unique_key_of_its_list():
     job = taking(Queue(), Sequence[int]).options(unique=True)
     assert job.bind((1, 2)).key == job.bind([1, 2]).key
+
+
+def test_a_refused_row_is_not_touched():
+    @dataclass
+    class Fields:
+        id: int
+
+    class Row(Fields): ...
+
+    mapping = registry()
+    mapping.map_imperatively(Row, sa.Table("rows", mapping.metadata, sa.Column("id", sa.Integer, primary_key=True)))
+    row = Row(1)
+    changes = []
+    sa.event.listen(Row.id, "set", lambda *change: changes.append(change))
+    with pytest.raises(ArgumentError, match="ORM model"):
+        taking(Queue(), Fields).bind(row)
+    mapping.dispose()
+    assert changes == []
+
+
+@dataclass
+class Node:
+    children: Sequence["Node"] = ()
+
+
+def test_a_value_that_contains_itself_is_refused():
+    node = Node()
+    node.children = (node,)
+    with pytest.raises(ArgumentError, match="contains itself"):
+        taking(Queue(), Node).bind(node)

@@ -1,0 +1,148 @@
+"""
+Leaves the unset fields of pydantic models out of their JSON, so that they are still unset when they are restored.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Literal, NamedTuple, TypeAlias, get_args, get_origin
+
+from .annotations import unwrap
+
+__all__ = ["is_omissible", "with_unset", "without_unset"]
+
+Path: TypeAlias = tuple[Any, ...]
+"""The keys and indexes that lead to a part of the JSON."""
+
+
+class UnsetField(NamedTuple):
+    model: type
+    name: str
+    value: Any
+
+
+def without_unset(value: Any, written: Any, restore: Callable[[Any], Any]) -> Any:
+    """
+    The JSON of a value without the unset fields that are not needed to restore it. `written` itself if there are none.
+
+    Args:
+        restore: decodes JSON, and raises if the result differs from `value`.
+    """
+    unset = _find_unset(value, written)
+    if not unset:
+        return written
+
+    def shorten(omitted: Mapping[Path, UnsetField]) -> Any:
+        with suppress(Exception):  # validators and comparisons are code of the application
+            short = _without(written, omitted)
+            found = _find_unset(restore(short), written)
+            if all(_is_identical(field.value, found[path].value) for path, field in omitted.items()):
+                return short
+        return written
+
+    shortest = shorten(unset)
+    if shortest is not written:
+        return shortest
+
+    # A union, a discriminator or a validator needs some of them. They are tried by class, as a list may be long.
+    groups: dict[tuple[type, str], dict[Path, UnsetField]] = {}
+    for path, field in unset.items():
+        groups.setdefault((field.model, field.name), {})[path] = field
+    needless: dict[Path, UnsetField] = {}
+    for group in groups.values():
+        short = shorten(needless | group)
+        if short is not written:
+            needless |= group
+            shortest = short
+    return shortest
+
+
+def with_unset(short: Any, restored: Any, full: Any) -> Any:
+    """
+    Undo `without_unset`. Nothing else is added, since a factory may give another value each time.
+
+    Args:
+        restored: the value that `short` was decoded to.
+        full: the JSON of that value with all fields.
+    """
+    unset = _find_unset(restored, full)
+
+    def complete(part: Any, whole: Any, path: Path) -> Any:
+        if isinstance(part, list) and isinstance(whole, list) and len(part) == len(whole):
+            return [complete(item, whole[index], (*path, index)) for index, item in enumerate(part)]
+        if not isinstance(part, dict) or not isinstance(whole, dict):
+            return part
+        # In the order of the fields, by which a unique key matches them with their aliases.
+        ordered = {key: item for key, item in whole.items() if key in part or (*path, key) in unset}
+        return ordered | {key: complete(item, whole.get(key), (*path, key)) for key, item in part.items()}
+
+    return complete(short, full, ()) if unset else short
+
+
+def is_omissible(model: Any, name: str) -> bool:
+    """
+    Whether this is an unset field of a model that still has its plain default, and is not a tag.
+    """
+    field = getattr(type(model), "model_fields", {}).get(name)
+    if field is None or name in model.model_fields_set or name not in vars(model):
+        return False
+    # The worker may already have the model in a union, although this process has not.
+    annotation = unwrap(field.annotation)
+    is_tag = get_origin(annotation) is Literal and len(get_args(annotation)) == 1
+    return not is_tag and _is_identical(vars(model)[name], field.default)  # a factory leaves `default` undefined
+
+
+def _is_identical(value: Any, other: Any) -> bool:
+    if value is other:
+        return True
+    with suppress(Exception):  # an array has no truth value
+        return bool(value == other) and repr(value) == repr(other)  # [True] equals [1]
+    return False
+
+
+def _find_unset(value: Any, written: Any, path: Path = ()) -> dict[Path, UnsetField]:
+    if not isinstance(written, dict | list):
+        return {}
+    if getattr(type(value), "__pydantic_root_model__", False):
+        return _find_unset(value.root, written, path)
+    found = {}
+    for key, name, part in _parts(value, written):
+        if name is not None and is_omissible(value, name):
+            found[*path, key] = UnsetField(type(value), name, part)
+        else:
+            found |= _find_unset(part, written[key], (*path, key))
+    return found
+
+
+def _parts(value: Any, written: dict[Any, Any] | list[Any]) -> Iterable[tuple[Any, str | None, Any]]:
+    """
+    For each part of a value: its key or index in the JSON, its name if it is the field of a model, and the part.
+
+    A custom serializer may mislead this. Sets are skipped, because their order changes when they are restored.
+    """
+    kind = type(value)
+    if isinstance(written, list):
+        items = value if isinstance(value, Sequence) else ()
+        return [(index, None, item) for index, item in zip(range(len(written)), items, strict=False)]
+    parts: list[tuple[Any, str | None, Any]] = []
+    if hasattr(kind, "model_fields"):
+        for name, field in kind.model_fields.items():
+            parts.append((name if name in written else field.serialization_alias, name, vars(value).get(name)))
+        parts += [(key, None, item) for key, item in (value.model_extra or {}).items()]
+    elif dataclasses.is_dataclass(kind):
+        parts = [(field.name, None, getattr(value, field.name, None)) for field in dataclasses.fields(kind)]
+    elif isinstance(value, Mapping):
+        keys = value if written.keys() <= value.keys() else written  # other keys than strings were converted
+        parts = [(key, None, item) for key, item in zip(keys, value.values(), strict=False)]
+    return [part for part in parts if part[0] in written]
+
+
+def _without(written: Any, omitted: Mapping[Path, UnsetField], path: Path = ()) -> Any:
+    if isinstance(written, list):
+        return [_without(item, omitted, (*path, index)) for index, item in enumerate(written)]
+    if isinstance(written, dict):
+        kept = (key for key in written if (*path, key) not in omitted)
+        return {key: _without(written[key], omitted, (*path, key)) for key in kept}
+    return written
