@@ -417,6 +417,53 @@ def test_autogenerate_still_drops_the_applications_own_tables(fresh_database: Da
     assert sorted(re.findall(r"op\.drop_table\('(\w+)'", upgrade)) == ["print_jobs", "sqlqueue_notes"]
 
 
+def forget_version(engine, tables):
+    with engine.begin() as connection:
+        connection.execute(sa.delete(tables.controls))
+
+
+@pytest.mark.parametrize("prefix", ["sqlqueue_", ""])
+def test_autogenerate_keeps_tables_that_have_lost_their_version(fresh_database, project, prefix):
+    tables = tables_of(prefix)
+    project.add_orders()
+    write_revision(tables, project.directory)
+    config = project.config(fresh_database.url)
+    command.upgrade(config, "head")
+    forget_version(connect(fresh_database.url), tables)
+    assert "op." not in autogenerate(project, config)
+
+
+@pytest.mark.parametrize("names_the_default_schema", [False, True])
+def test_autogenerate_changes_declared_tables_without_a_version(fresh_database, project, names_the_default_schema):
+    engine = connect(fresh_database.url)
+    tables = tables_of(schema=sa.inspect(engine).default_schema_name if names_the_default_schema else None)
+    migrate(engine, tables_of())
+    forget_version(engine, tables)
+    tables.controls.append_column(sa.Column("note", sa.Integer()))
+    assert "op.add_column('sqlqueue_controls'" in autogenerate(project, project.config(fresh_database.url, tables.metadata))
+
+
+def test_autogenerate_takes_no_table_of_the_application_for_ours(fresh_database, project):
+    own = sa.MetaData()
+    for name in ("access_controls", "access_jobs"):
+        sa.Table(name, own, sa.Column("id", sa.Integer, primary_key=True), sa.Column("payload", sa.Text))
+    own.create_all(connect(fresh_database.url))
+    assert autogenerate(project, project.config(fresh_database.url)).count("op.drop_table('access_") == 2
+
+
+@pytest.mark.skipif(ALEMBIC < (1, 18), reason="this Alembic has no hook before its comparison")
+@pytest.mark.parametrize("known", ENV_KNOWS)
+def test_autogenerate_reports_only_the_tables_of_the_application(fresh_database, project, tables, caplog, known):
+    engine = connect(fresh_database.url)
+    migrate(engine, tables)
+    sa.Table("print_jobs", sa.MetaData(), sa.Column("id", sa.Integer)).create(engine)
+    tables.controls.append_column(sa.Column("note", sa.Integer()))
+    with caplog.at_level("INFO", "alembic"):
+        autogenerate(project, project.config(fresh_database.url, *([tables.metadata] if known else [])))
+    reports = [message for message in caplog.messages if "Detected" in message or "sqlqueue_" in message]
+    assert reports == ["Detected added table 'orders'", "Detected removed table 'print_jobs'"]
+
+
 def statements_in(script: str) -> list[tuple[str, list[str]]]:
     """The statements of a script in order of their text, each with its table options sorted."""
     bare = re.sub(r"\s+", " ", re.sub(r"(?m)^--.*$", "", script)).replace(" )", ")").replace("COLLATE utf8mb4", "COLLATE=utf8mb4")
