@@ -204,10 +204,8 @@ class Operations:
 
 @_replaced_by("write_revision()")
 def render_operations(tables: Any) -> Operations:
-    arguments = _module("install").revision_arguments(tables, None)
-    return Operations(
-        f"migrations.upgrade({arguments})", f"migrations.downgrade({arguments})", ("from sqlqueue import migrations",)
-    )
+    code = _module("install._code").upgrade_code(tables, None)
+    return Operations(code.upgrade, code.downgrade, (code.imports,))
 
 
 @_replaced_by("render_sql()")

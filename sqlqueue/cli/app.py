@@ -21,7 +21,7 @@ from .._database.dialects.urls import with_paths_from
 from .._queue import Queue, narrowed, parts_of
 from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
-from .app_lookup import APP, import_hint, import_queue
+from .app_lookup import APP, App, import_app, import_hint
 from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
@@ -39,6 +39,7 @@ __all__ = [
     "enter_project",
     "find_queue",
     "load_jobs",
+    "loaded_app",
     "main",
     "open_queue",
     "open_whole_queue",
@@ -55,6 +56,7 @@ __all__ = [
 Decorator: TypeAlias = Callable[[Any], Any]
 
 PREFIX = "sqlqueue_"
+LOADED_APP = "sqlqueue.app"
 # Traceback frames under these paths are not the application's.
 INTERNAL_PATHS = (
     f"{Path(__file__).parent.parent}{os.sep}",
@@ -334,4 +336,13 @@ def _load(spec: str, source: str) -> Queue:
     add_current_directory()
     setting = f"{source} {spec}"
     with user_code(setting):
-        return import_queue(found, setting)
+        app = import_app(found, setting)
+    click.get_current_context().meta[LOADED_APP] = app
+    return app.queue
+
+
+def loaded_app() -> App | None:
+    """
+    The application that `find_queue` has imported.
+    """
+    return click.get_current_context().meta.get(LOADED_APP)

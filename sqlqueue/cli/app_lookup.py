@@ -8,6 +8,7 @@ import os
 import re
 import sys
 from contextlib import suppress
+from dataclasses import dataclass
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,15 +19,26 @@ from .._jobs.wording import type_name
 from .._queue import Queue, parts_of
 from .errors import WrongUsage
 
-__all__ = ["APP", "import_hint", "import_queue"]
+__all__ = ["APP", "App", "import_app", "import_hint"]
 
 DOTTED = r"[^\W\d]\w*(\.[^\W\d]\w*)*"
 APP = re.compile(rf"(?!\w+\()(?P<module>{DOTTED})(:(?P<path>{DOTTED}))?(?P<call>\(\))?")
 
 
-def import_queue(app: re.Match[str], setting: str) -> Queue:
+@dataclass(frozen=True, slots=True)
+class App:
     """
-    Import the queue that a match of `APP` names.
+    The text of `--app`, the object that it names, and that object's queue.
+    """
+
+    spec: str
+    value: object
+    queue: Queue
+
+
+def import_app(app: re.Match[str], setting: str) -> App:
+    """
+    Import the application that a match of `APP` names.
 
     Args:
         setting: what errors begin with, as in "--app shop:queue".
@@ -42,10 +54,10 @@ def import_queue(app: re.Match[str], setting: str) -> Queue:
         value = getattr(value, name)
     value = value() if app["call"] else value
     if not app["path"] and isinstance(value, ModuleType):
-        return _only_queue(value, setting)
+        return App(app.string, value, _only_queue(value, setting))
     queue = value if isinstance(value, Queue) else getattr(value, "queue", None)
     if isinstance(queue, Queue):
-        return queue
+        return App(app.string, value, queue)
     hint = "; if it is a function that returns one, write it with ()" if callable(value) and not app["call"] else ""
     raise WrongUsage(f"{setting}: this is a {type_name(value)}, neither a Queue nor an object with a .queue{hint}")
 

@@ -30,7 +30,7 @@ COMMANDS = {
     "doctor": ("doctor", "Check the setup for problems, and suggest fixes."),
     "failed": ("failed", "List, show, retry and delete failed jobs."),
     "health": ("status", "Exit 0 if a worker of this host is alive and can work, for the health check of a container."),
-    "install": ("migrate", "Add the tables to your Alembic project."),
+    "install": ("install", "Add the tables to your Alembic project."),
     "jobs": ("jobs", "Find jobs, see what happened to them, cancel them or run them now."),
     "migrate": ("migrate", "Create, upgrade or repair the tables without Alembic."),
     "pause": ("controls", "Pause queues, so that no worker claims their jobs."),

@@ -453,7 +453,7 @@ def test_retry_puts_back_what_is_there_and_names_what_is_not(directory: Path, da
     assert done("failed", "retry", str(first), "--url", database.url) == "1 job put back\n"
     result = run("failed", "retry", str(first), str(second), str(second), "999999", "--url", database.url)
     assert (result.exit_code, result.stdout) == (1, "1 job put back\n")
-    assert result.stderr == f"Error: there is no failed job {first}, 999999\n"
+    assert result.stderr.endswith(f"\nError: there is no failed job {first}, 999999\n")
     assert [job.id for job in queue.failed.list()] == [fourth, third]
     assert done("failed", "retry", "--all", "--url", database.url) == "2 jobs put back\n"
     assert done("failed", "retry", "--all", "--url", database.url) == "0 jobs put back\n"
@@ -630,21 +630,27 @@ def test_install_needs_no_database_and_no_app(directory: Path) -> None:
     assert len(list(versions.glob("*.py"))) == 2
 
 
+def install_error(*options):
+    result = run("install", *options)
+    assert result.exit_code == 1
+    return result.stderr.splitlines()[0].removeprefix("Error: ")
+
+
 def test_install_asks_for_a_head_and_says_where(directory: Path) -> None:
     (directory / "project").mkdir()
     alembic_project(directory / "project")
     config = Config(str(directory / "project" / "alembic.ini"), stdout=open(os.devnull, "w"))  # noqa: SIM115
     one, two = (command.revision(config, name, head="base") for name in ("one", "two"))
     config.stdout.close()
-    assert "choose one with --head" in refused(1, "install", "--dir", "project")
-    assert "identified by 'nothing'" in refused(1, "install", "--dir", "project", "--head", "nothing")
+    assert "choose one with --head" in install_error("--dir", "project")
+    assert "identified by 'nothing'" in install_error("--dir", "project", "--head", "nothing")
     lines = done("install", "--dir", "project", "--head", one.revision).splitlines()  # type: ignore[union-attr]
     assert lines[-1] == "to apply it, run: cd project && alembic upgrade heads"
     assert two is not None
 
 
 def test_install_without_an_alembic_project_says_what_else_there_is(directory: Path) -> None:
-    line = refused(1, "install")
+    line = install_error()
     assert line.startswith(f"no alembic.ini in {directory}")
     assert "sqlqueue migrate" in line
 

@@ -93,7 +93,7 @@ def test_without_shards_install_writes_no_empty_revision(tmp_path, url):
     start_project(tmp_path, "multidb", "eu, us")
     with (tmp_path / "alembic.ini").open("a") as ini:
         ini.write(f"\n[eu]\n{url}\n")
-    with Queue(f"sqlite:///{tmp_path}/queue.db") as queue, pytest.raises(InstallError, match=r"eu, us.*migrations\.upgrade\(op, "):
+    with Queue(f"sqlite:///{tmp_path}/queue.db") as queue, pytest.raises(InstallError, match=r"eu, us.*--app or --url"):
         write_revision(queue, tmp_path)
     assert list(tmp_path.glob("alembic/versions/*.py")) == []
 
