@@ -200,20 +200,21 @@ def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     """
     The value as it is stored with an annotation of its type, and without one.
 
-    They differ in the order of a set, for example.
+    They differ in the order of a set, for example. A model may be stored with or without its unset fields.
     """
     found = []
     refusal = ArgumentError(f"arguments: {name} is a {type_name(value)}, which cannot be serialized to JSON")
-    for annotation in (object, type(value)):
+    for annotation, omits_unset in ((object, False), (type(value), False), (type(value), True)):
         try:
-            found.append(split(Serializer(f"arguments: {name}", annotation).encode(value))[0])
+            serializer = Serializer(f"arguments: {name}", annotation, omits_unset=omits_unset)
+            found.append(split(serializer.encode(value))[0])
         except ArgumentError as error:
             refusal = refusal if annotation is object else error
         except UnsupportedAnnotation:
             pass
     if not found:
         raise refusal
-    return tuple(found[:1] if found[0] == found[-1] else found)
+    return tuple(form for index, form in enumerate(found) if form not in found[:index])
 
 
 def _entries(arguments: dict[str, JSON]) -> Iterator[tuple[str, JSON]]:

@@ -299,3 +299,10 @@ def test_the_key_of_a_push_by_name_does_not_depend_on_a_factory(queue, taking):
     with queue.begin() as session:
         pushes = [queue.push_named(session, "take", {"value": SHORT}, unique=True) for _ in range(2)]
     assert [pushed.created for pushed in pushes] == [True, False]
+
+
+def test_a_search_by_a_model_finds_it_with_and_without_its_unset_fields(queue, taking):
+    take = taking(Change, keep=60)
+    ids = {take.enqueue_now(change).id for change in (ANNA, Change(**FULL))}
+    queue.drain()
+    assert {job.id for job in queue.finished.list(arguments={"value": ANNA})} == ids
