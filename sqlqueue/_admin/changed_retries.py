@@ -17,12 +17,13 @@ from .._arguments.serialization import shown_name
 from .._database import database_of, has_steps
 from .._database.queue_database import QueueDatabase
 from .._driver.failed import store_arguments
+from .._jobs.options import check_queue_name
 from .._jobs.registry import Registry
-from .._lifecycle.retries import retry_failed
 from .._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
 from .._producer.pusher import writing_arguments
 from ..errors import OptionError, StepError
 from .argument_changes import changed_payload
+from .retry_reports import RetryReport, retry_and_report
 from .stored_errors import describe_replay, find_stored_errors
 
 __all__ = ["ChangedRetries", "RetryChanges", "RetryPlan"]
@@ -37,8 +38,11 @@ class RetryChanges:
     arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
     unset: Collection[str] = ()
     from_step: str | None = None
+    to_queue: str | None = None
 
     def __post_init__(self) -> None:
+        if self.to_queue is not None:
+            check_queue_name(self.to_queue, "to_queue")
         if not isinstance(self.arguments, Mapping) or not all(isinstance(name, str) for name in self.arguments):
             raise OptionError('arguments must be a dict of values by name, as in {"parts": 2}')
         if not isinstance(self.unset, list | tuple | set) or not all(isinstance(name, str) for name in self.unset):
@@ -58,6 +62,8 @@ class RetryChanges:
             parts.append(f"without {', '.join(map(shown_name, removed))}")
         if self.from_step is not None:
             parts.append(f"from its step {self.from_step!r}")
+        if self.to_queue is not None:
+            parts.append(f"on the queue {self.to_queue}")
         return " and ".join(parts) or "without changes"
 
 
@@ -96,9 +102,11 @@ class ChangedRetries:
         self._import_jobs(changes)
         return self._database.read(partial(self._plan, id, changes))
 
-    def retry(self, id: int, changes: RetryChanges, failed_at: datetime | None = None) -> RetryPlan | None:
+    def retry(
+        self, id: int, changes: RetryChanges, failed_at: datetime | None = None
+    ) -> tuple[RetryPlan, RetryReport] | None:
         """
-        Change a job and retry it. Returns and raises like `check`.
+        Change a job and retry it. Returns None and raises like `check`.
 
         Args:
             failed_at: when the job had failed as a person looked at it. If it has run since, the retry is refused.
@@ -112,7 +120,7 @@ class ChangedRetries:
 
     def _write(
         self, id: int, changes: RetryChanges, failed_at: datetime | None, connection: sa.Connection
-    ) -> RetryPlan | None:
+    ) -> tuple[RetryPlan, RetryReport] | None:
         tables = self._tables
         locking = database_of(connection.dialect).lock_by_key(sa.select(tables.failed.c.failed_at), tables.failed)
         if (locked := connection.execute(locking, {"ids": [id]}).first()) is None:
@@ -126,8 +134,7 @@ class ChangedRetries:
                 store_arguments(connection, tables, id, plan.columns)
         if plan.rewind is not None:
             rewind_failed(connection, tables, id, plan.rewind)
-        retry_failed(connection, tables, [id])
-        return plan
+        return plan, retry_and_report(connection, tables, [id], cutoff=None, to_queue=changes.to_queue)
 
     def _plan(self, id: int, changes: RetryChanges, connection: sa.Connection) -> RetryPlan | None:
         failed = self._tables.failed.c

@@ -19,7 +19,7 @@ from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
 from .._jobs.wording import type_name
-from .._lifecycle.retries import failed_since, forget_failed, retry_failed
+from .._lifecycle.retries import failed_since, forget_failed
 from .._telemetry.logs import log
 from ..errors import OptionError
 from .changed_retries import ChangedRetries, RetryChanges
@@ -36,6 +36,7 @@ from .failed_queries import (
     select_failed,
 )
 from .job_filter import MAX_ID, JobFilter
+from .retry_reports import RetryReport, retry_and_report, unserved_warnings
 from .stored_errors import describe_replay, find_stored_errors
 
 __all__ = ["FailedFilters", "FailedJobs"]
@@ -80,8 +81,11 @@ class FailedJobs:
         warn: Callable[[str], None] | None = None,
         *,
         cutoff: datetime | None = None,
+        report: RetryReport | None = None,
     ) -> None:
-        self._cutoff = cutoff  # of a command that makes several calls
+        # A command that makes several calls gives them one cutoff and one report, whose counts it prints itself.
+        self._cutoff = cutoff
+        self._report = report
         self._changed_retries = changed_retries
         self._warn = warn or partial(log.warning, "%s")
         self._database = database
@@ -131,6 +135,7 @@ class FailedJobs:
         from_step: str | None = None,
         arguments: Mapping[str, Any] | None = None,
         unset: Collection[str] = (),
+        to_queue: str | None = None,
         **filters: Unpack[FailedFilters],
     ) -> int:
         """
@@ -140,6 +145,8 @@ class FailedJobs:
         the push, or none if it had passed by then. It holds its unique key again only if no other job has taken it
         meanwhile. Its stored steps stay, and unfinished ones get the attempts of `context.retrying` back.
 
+        A warning is logged if no live worker serves a job's queue, or if jobs are without their unique key.
+
         Args:
             rate: at most this many a second, for a service that has just recovered.
             skip_cancelled: do not retry cancelled jobs, even if `id` names them.
@@ -148,6 +155,7 @@ class FailedJobs:
             arguments: new values for some arguments of one job, by name. They are checked and encrypted as at a push,
                 so this process needs the job's code. The job keeps its other arguments, its steps, chain and batch.
             unset: the names of arguments to remove from one job.
+            to_queue: put the jobs on this queue instead of their own. Later links and callbacks keep their queues.
 
         Raises:
             OptionError: not exactly one of `id`, filters and `all`; or `from_step` is not a stored step of one job.
@@ -159,7 +167,9 @@ class FailedJobs:
             raise OptionError("rate must be a number above 0")
         if rate is not None and rate < MIN_RATE:
             raise OptionError("rate must allow at least one job a year")
-        changes = RetryChanges(arguments={} if arguments is None else arguments, unset=unset, from_step=from_step)
+        changes = RetryChanges(
+            arguments={} if arguments is None else arguments, unset=unset, from_step=from_step, to_queue=to_queue
+        )
         if from_step is not None or changes.changes_arguments:
             given = [*id] if isinstance(id, Iterable) and not isinstance(id, str | bytes) else [id]
             if id is None or len(given) != 1 or all or self._matching(filters):
@@ -167,17 +177,22 @@ class FailedJobs:
                 raise OptionError(f"{option} is about one job: give exactly one id, and neither filters nor all=True")
             return self._retry_changed(_valid_ids(given), changes, skip_cancelled=skip_cancelled)
         retried = 0
+        report = self._report or RetryReport()
         groups, cutoff = self._selected(id, all, filters)
         if skip_cancelled:
             groups = filter(None, map(self._without_cancelled, groups))
         for group in groups:
             for ids in [group] if rate is None else [[number] for number in group]:
-                if rate is not None and retried:
+                if rate is not None and report.jobs:
                     time.sleep(1 / rate)
-                if count := self._retry(ids, cutoff):
+                if count := self._retry(ids, cutoff, to_queue, report):
                     some = "" if count == len(ids) else f"{count} of "
-                    log.info("manual retry of failed jobs: %s%s", some, ", ".join(map(str, ids)))
+                    moved = "" if to_queue is None else f" on the queue {to_queue}"
+                    log.info("manual retry of failed jobs%s: %s%s", moved, some, ", ".join(map(str, ids)))
                     retried += count
+        if self._report is None:
+            for warning in report.describe_counts():
+                self._warn(warning)
         return retried
 
     def forget(self, *, id: Ids | None = None, all: bool = False, **filters: Unpack[FailedFilters]) -> int:
@@ -195,23 +210,29 @@ class FailedJobs:
         forget = partial(forget_failed, tables=self._tables, cutoff=cutoff)
         return sum(self._database.write(partial(forget, ids=ids)) for ids in groups)
 
-    def _retry(self, ids: Sequence[int], cutoff: datetime) -> int:
-        def write(connection: sa.Connection) -> tuple[dict[int, str], int]:
+    def _retry(self, ids: Sequence[int], cutoff: datetime, to_queue: str | None, report: RetryReport) -> int:
+        def write(connection: sa.Connection) -> tuple[dict[int, str], RetryReport]:
             replayed = find_stored_errors(connection, self._tables, [self._tables.failed.c.id.in_(ids)])
-            return replayed, retry_failed(connection, self._tables, ids, cutoff)
+            return replayed, retry_and_report(connection, self._tables, ids, cutoff=cutoff, to_queue=to_queue)
 
-        replayed, count = self._database.write(write)
-        if replayed and count:
+        replayed, retried = self._database.write(write)
+        if replayed and retried.jobs:
             self._warn(describe_replay(replayed, self._database.shard))
-        return count
+        for warning in unserved_warnings(retried.unserved - report.unserved):  # now, while a slow retry can be stopped
+            self._warn(warning)
+        report.add(retried)
+        return retried.jobs
 
     def _retry_changed(self, ids: Sequence[int], changes: RetryChanges, *, skip_cancelled: bool) -> int:
         if not ids or (skip_cancelled and not self._without_cancelled(ids)):
             return 0
         (id,) = ids
-        if (plan := self._changed_retries.retry(id, changes)) is None:
+        if (retried := self._changed_retries.retry(id, changes)) is None:
             return 0
+        plan, report = retried
         log.info("manual retry of failed job %d %s", id, changes.describe())
+        for warning in report.warnings():
+            self._warn(warning)
         if plan.warning is not None:
             self._warn(plan.warning)
         if plan.rewind is not None and plan.rewind.has_checkpoint:

@@ -17,7 +17,7 @@ from .._workflows.nesting import stopped_batches
 from .display import describe_wait
 from .records import JobRecord
 from .states import QUEUED
-from .workers import list_workers
+from .workers import describe_unserved, unserved_queues
 
 __all__ = ["explain"]
 
@@ -33,9 +33,8 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
     reasons = []
     if job.queue in paused_queues(list_controls(connection, tables)):
         reasons.append(f"the queue {job.queue} is paused")
-    workers = list_workers(connection, tables)
-    if not any(worker.alive and (not worker.queues or job.queue in worker.queues) for worker in workers):
-        reasons.append(f"no live worker takes jobs from the queue {job.queue}")
+    if unserved_queues(connection, tables, [job.queue]):
+        reasons.append(describe_unserved(job.queue))
     stops = stopped_batches(connection, tables, [job.batch]) if isinstance(job.batch, int) else {}
     if job.batch in stops and stops[job.batch].skips_row(row["attempts"], row["last_error"], row["headers"]):
         reasons.append(f"batch {job.batch} was cancelled or has stopped, so the job will be skipped")

@@ -5,7 +5,7 @@ The table of workers: one row for each that is running.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
@@ -28,11 +28,13 @@ __all__ = [
     "count_peers",
     "delete_dead_worker",
     "deregister_worker",
+    "describe_unserved",
     "is_unserved",
     "list_workers",
     "register_worker",
     "report_trouble",
     "set_idle",
+    "unserved_queues",
     "was_running_jobs",
     "write_heartbeat",
 ]
@@ -180,7 +182,7 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     return [
         WorkerInfo(
             name=row.id,
-            queues=tuple(name for name in row.queues.split(",") if name),
+            queues=_read_queues(row.queues),
             version=row.version,
             since=row.since,
             heartbeat=row.heartbeat,
@@ -193,6 +195,22 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     ]
 
 
+def unserved_queues(connection: sa.Connection, tables: Tables, queues: Iterable[str]) -> set[str]:
+    """
+    Those of the queues that no live worker takes jobs from.
+    """
+    unserved = set(map(str, queues))  # a damaged row may hold any type
+    for stored in connection.scalars(sa.select(tables.workers.c.queues).where(_alive(tables))).all():
+        if not (served := _read_queues(stored)):
+            return set()
+        unserved.difference_update(served)
+    return unserved
+
+
+def describe_unserved(queue: str) -> str:
+    return f"no live worker takes jobs from the queue {queue}"
+
+
 def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
     """
     Whether the tables of these names in another schema have due jobs and no live worker.
@@ -203,6 +221,10 @@ def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
 
 def _stored_queues(queues: Sequence[str], idle: Idle) -> str:
     return queue_list(queues) + ("," if idle is Idle.POLLING else "")
+
+
+def _read_queues(stored: str) -> tuple[str, ...]:
+    return tuple(name for name in stored.split(",") if name)
 
 
 def _alive(tables: Tables) -> sa.ColumnElement[bool]:

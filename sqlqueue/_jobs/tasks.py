@@ -18,7 +18,17 @@ from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
 from .signature import VARIADIC, Signature
 
-__all__ = ["ADAPTER_JOBS", "Interrupted", "Library", "Process", "Task", "TaskHooks", "entering", "may_shift_arguments"]
+__all__ = [
+    "ADAPTER_JOBS",
+    "Interrupted",
+    "Library",
+    "Process",
+    "Task",
+    "TaskHooks",
+    "TaskSignature",
+    "entering",
+    "may_shift_arguments",
+]
 
 ADAPTER_JOBS = ("sqlqueue.celery.", "sqlqueue.dramatiq.")
 """How the names of the adapters' own jobs begin."""

@@ -5,17 +5,19 @@ The ways out of the failed table: back into the jobs table, or gone.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
 from .._database import database_of, has_steps, now, wake_workers
 from .._database.schema import LATEST, Query, Tables, built_once
+from .._database.versions import has_v3
 from .._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
 from .._jobs.findings import NO_FINDINGS
 from .._jobs.own_headers import FINDINGS
+from .._jobs.stored_keys import fair_key_in, fair_prefix
 from .._steps.children import open_joins
 from .._steps.forgetting import forget_backoffs
 from .._steps.records import delete_steps
@@ -26,7 +28,20 @@ from .._workflows.nesting import RETRIED, with_ancestors
 from .batches import rejoin_batches
 from .findings import store_findings
 
-__all__ = ["failed_since", "forget_failed", "retry_failed"]
+__all__ = ["Retried", "failed_since", "forget_failed", "retry_failed"]
+
+
+class Retried(NamedTuple):
+    """
+    The jobs that one transaction has put back.
+    """
+
+    jobs: int = 0
+    queues: Set[str] = frozenset()
+    without_key: int = 0
+    """How many had a unique key that another job holds now."""
+    moved_in_workflows: int = 0
+    """How many have changed their queue, and have later links or a batch."""
 
 
 def failed_since(tables: Tables, cutoff: datetime | None) -> sa.ColumnElement[bool]:
@@ -36,16 +51,23 @@ def failed_since(tables: Tables, cutoff: datetime | None) -> sa.ColumnElement[bo
     return sa.false() if cutoff is None else tables.failed.c.failed_at.between(cutoff, now())
 
 
-def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], cutoff: datetime | None = None) -> int:
+def retry_failed(
+    connection: sa.Connection,
+    tables: Tables,
+    ids: Sequence[int],
+    cutoff: datetime | None = None,
+    to_queue: str | None = None,
+) -> Retried:
     """
-    Put up to 500 jobs back as they were pushed. Returns how many: another call may have been faster.
+    Put up to 500 jobs back as they were pushed, or on `to_queue`. Another call may have been faster for some.
 
     Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key
     only if that is free, and belongs to its batch unless that was cancelled.
     """
-    rows = _lock(connection, tables, _reading(tables), ids, cutoff)
+    moves_fair_keys = to_queue is not None and has_v3(connection, tables)
+    rows = _lock(connection, tables, _reading(tables, moves_fair_keys), ids, cutoff)
     if not rows:
-        return 0
+        return Retried()
     keys = _take_keys(connection, tables, rows)
     batches = rejoin_batches(connection, tables, Counter(row.batch_id for row in rows if isinstance(row.batch_id, int)))
     changes = [
@@ -55,6 +77,8 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], 
             "unique_key": row.unique_key if row.id in keys else None,
             "batch_id": row.batch_id if row.batch_id in batches else None,
             "last_error": RETRIED if batches.get(row.batch_id) else None,
+            **({} if to_queue is None else {"queue": to_queue}),
+            **({"fair_key": _moved_fair_key(row, to_queue)} if moves_fair_keys else {}),
         }
         for row in rows
     ]
@@ -76,8 +100,15 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], 
     for row in rows:
         admission.retried(row)
     admission.flush()
-    wake_workers(connection, tables, {row.queue for row in rows})
-    return len(rows)
+    queues = {to_queue or row.queue for row in rows}
+    wake_workers(connection, tables, queues)
+    moved = [row for row in rows if to_queue not in (None, row.queue)]
+    return Retried(
+        jobs=len(rows),
+        queues=queues,
+        without_key=sum(row.unique_key is not None and row.id not in keys for row in rows),
+        moved_in_workflows=sum(row.has_links or row.batch_id in batches for row in moved),
+    )
 
 
 def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int], cutoff: datetime | None = None) -> int:
@@ -125,6 +156,11 @@ def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[
     return {id: key for key, id in holders.items()}
 
 
+def _moved_fair_key(row: sa.Row[Any], queue: str | None) -> str | None:
+    key = fair_key_in(row.fair_key)
+    return None if key is None else fair_prefix(queue, row.priority) + key
+
+
 def _new_deadline(row: sa.Row[Any]) -> datetime | None:
     # A job that was written after its deadline, such as a late link, would expire again at every retry.
     if row.deadline is None or row.deadline <= row.created_at:
@@ -135,7 +171,11 @@ def _new_deadline(row: sa.Row[Any]) -> datetime | None:
 
 
 @built_once
-def _reading(tables: Tables) -> Query:
+def _reading(tables: Tables, with_fair_key: bool) -> Query:
     columns = tables.failed.c["id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"]
     has_findings = tables.failed.c.headers.contains(FINDINGS.name).label("has_findings")
-    return sa.select(*columns, has_findings, has_steps(tables.failed).label("has_steps"), now().label("now"))
+    has_links = tables.failed.c.chain.is_not(None).label("has_links")
+    query = sa.select(
+        *columns, has_findings, has_links, has_steps(tables.failed).label("has_steps"), now().label("now")
+    )
+    return query.add_columns(*tables.failed.c["priority", "fair_key"]) if with_fair_key else query

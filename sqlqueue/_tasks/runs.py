@@ -39,6 +39,8 @@ class TaskRun:
         self.id = ""
         """The library's id of the task."""
         self.retries = 0
+        self.named_queue: str | None = None
+        """The queue in a message of Dramatiq. A route or an operator may have put the job on another one."""
         self.resent: Resent | None = None
         """Its own retry, which the settlement writes."""
         self.has_returned = False

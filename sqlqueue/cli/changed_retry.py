@@ -49,8 +49,11 @@ def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dr
     if not dry_run:
         if plan.rewind is not None and not yes:
             click.confirm("Forget these steps and retry the job? (--yes does not ask)", abort=True, err=True)
-        if retries.retry(id, changes, plan.failed_at) is None:
+        if (retried := retries.retry(id, changes, plan.failed_at)) is None:
             raise Failure(f"job {id} was retried or deleted meanwhile, so this command has changed nothing")
+        _, report = retried
+        for warning in report.warnings():
+            tell(logging.WARNING, printable(warning))
     if plan.warning is not None:
         tell(logging.WARNING, printable(plan.warning))
     how = f" {changes.describe()}" if changes.changes_arguments else ""

@@ -16,8 +16,11 @@ import click
 from .._admin.changed_retries import RetryChanges
 from .._admin.cutoffs import failure_cutoff
 from .._admin.failed_jobs import FailedJobs
+from .._admin.job_filter import JobFilter
+from .._admin.retry_reports import RetryReport, preview_unserved, unserved_warnings
 from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
+from .._jobs.options import check_queue_name
 from .._queue import parts_of
 from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
@@ -187,6 +190,7 @@ def show(id: int, with_arguments: bool) -> None:
 @click.option("--all", "everything", is_flag=True, help="All failed jobs.")
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
 @click.option("--skip-cancelled", is_flag=True, help="Do not retry cancelled jobs.")
+@click.option("--to-queue", type=QUEUE, metavar="NAME", help="Put the jobs on this queue instead of their own.")
 @click.option("--from-step", metavar="NAME", help="Forget this step of one job, and all that began later. Asks first.")
 @click.option(
     "--set",
@@ -211,6 +215,7 @@ def retry(
     assignments: Sequence[str] = (),
     unset: Sequence[str] = (),
     yes: bool = False,
+    to_queue: str | None = None,
     **filters: Any,
 ) -> None:
     """
@@ -224,11 +229,14 @@ def retry(
     if change is not None and (len(set(ids)) != 1 or everything or _has_filters(filters)):
         raise WrongUsage(f"{change} is about one job: give exactly one --id, and neither filters nor --all")
     _check_selection(ids, filters, everything)
+    if to_queue is not None:
+        check_queue_name(to_queue, "--to-queue")
     queue, cutoff = open_with_cutoff(failure_cutoff, needs_app=bool(assignments or unset))
     if assignments or unset:
         load_jobs(queue)
     parts = parts_of(queue)
-    failures = FailedJobs(parts.database, parts.changed_retries, _warn, cutoff=cutoff)
+    report = RetryReport()
+    failures = FailedJobs(parts.database, parts.changed_retries, _warn, cutoff=cutoff, report=report)
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -238,14 +246,23 @@ def retry(
         cancelled = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0
         wanted = []
     if change is not None and wanted:
-        changes = RetryChanges(arguments=read_assignments(assignments), unset=unset, from_step=from_step)
+        changes = RetryChanges(
+            arguments=read_assignments(assignments), unset=unset, from_step=from_step, to_queue=to_queue
+        )
         retry_changed(queue, wanted[0], changes, yes=yes, dry_run=dry_run)
     elif dry_run:
         count = _count(failures, ids, filters)
         _print_count(count - cancelled if skip_cancelled else count, "would be put back")
     elif wanted or not ids:
-        retry_jobs = partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled)
-        _change(retry_jobs, "put back", wanted, filters, everything)
+        retry_jobs = partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled, to_queue=to_queue)
+        try:
+            _change(retry_jobs, "put back", wanted, filters, everything)
+        finally:
+            _warn(*report.describe_counts())
+    if dry_run:
+        selection = JobFilter(among=ids or None, **filters)
+        unserved = preview_unserved(parts.database, selection, skip_cancelled=skip_cancelled, to_queue=to_queue)
+        _warn(*unserved_warnings(unserved))
     if cancelled and skip_cancelled:
         verb = "would be skipped" if dry_run else "skipped"
         click.echo(f"{plural(cancelled, 'cancelled job')} {verb}")
@@ -279,8 +296,9 @@ def forget(
     _change(failures.forget, "deleted", ids, filters, everything)
 
 
-def _warn(text: str) -> None:
-    tell(logging.WARNING, printable(text))
+def _warn(*texts: str) -> None:
+    for text in texts:
+        tell(logging.WARNING, printable(text))
 
 
 def _is_cancelled(failures: FailedJobs, id: int) -> bool:

@@ -113,7 +113,10 @@ class SqlQueueBroker(Broker):
             )
         if (priority := options.get("broker_priority")) is not None:  # RabbitMQ's, where higher runs first
             given["priority"] = clamped(priority)
-        if actor is not None and queue != actor.queue_name:
+        if retrying is not None and queue == retrying.named_queue:
+            # The job stays where it is. Its message keeps the name, which is part of the key of its result.
+            given["queue"] = retrying.delivery.queue
+        elif actor is not None and queue != actor.queue_name:
             given["queue"] = queue
         if max_age := self._max_age(message):
             given["deadline"] = datetime.fromtimestamp((message.message_timestamp + max_age) / 1000, UTC)

@@ -123,6 +123,7 @@ class DramatiqLibrary:
         run = TaskRun(task)
         message = MessageProxy(self._message(run, actor, task))
         run.id = message.message_id
+        run.named_queue = message.queue_name
         errors: list[BaseException | None] = []
 
         def settle(message: MessageProxy) -> None:

@@ -20,6 +20,7 @@ from .._admin.cutoffs import failure_cutoff, last_queued_id
 from .._admin.failed_jobs import FailedJobs
 from .._admin.failed_queries import cancelled_among
 from .._admin.job_filter import MAX_ID, JobFilter
+from .._admin.retry_reports import RetryReport
 from .._database import in_groups
 from .._database.connections.reporting import OutOfTime
 from .._jobs.failure import Reason
@@ -27,7 +28,7 @@ from .._jobs.steps import Kind
 from .._queue import Queue
 from .._telemetry.logs import log
 from ..errors import LockTimeout, OptionError, SqlQueueError
-from .format import describe_error, plural
+from .format import describe_error, plural, with_notes
 from .view import FILTER_FIELDS, Rendering, View
 
 __all__ = ["ACTIONS", "change_many"]
@@ -112,25 +113,21 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
 
     progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
     rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
-    failures = FailedJobs(view.parts.database, view.parts.changed_retries, cutoff=wanted.before)
-    changes: dict[Action, Apply] = {
-        ACTIONS["retry"]: lambda group: failures.retry(id=group, skip_cancelled=skips_cancelled),
-        ACTIONS["forget"]: lambda group: failures.forget(id=group),
-        ACTIONS["cancel"]: lambda group: _cancel(view.queue, group),
-        ACTIONS["run"]: lambda group: sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in group),
-    }
+    report = RetryReport(without_key=view.integer("without_key") or 0, unserved=set(given.get("unserved", "").split()))
+    apply = _applying(view, action, wanted, report, skips_cancelled=skips_cancelled, skips_sleeps=skips_sleeps)
     remaining = (id for id in sorted(ids) if id > progress.after_id) if ids else view.search().ids(table, rest)
     problem = None
     try:
-        if not _step(action, changes[action], remaining, progress, rate):
+        if not _step(action, apply, remaining, progress, rate):
             cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
             waiting = _count_suspended(view, ids, replace(rest, after_id=None), WAITS) if is_run else 0
-            return _closing_note(action, progress, cancelled, waiting)
+            return with_notes(_closing_note(action, progress, cancelled, waiting), report.notes())
     except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
         problem = describe_error(error)
     detail = f": {problem}" if problem else ""
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
     fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
+    fields |= {"without_key": report.without_key, "unserved": " ".join(sorted(report.unserved))}
     fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
     fields |= {"skip_wait": "yes"} if skips_sleeps else {}
     title = f"{action.verb} {plural(total, 'job')}"
@@ -143,6 +140,19 @@ class _Progress:
     seen: int
     changed: int
     after_id: int
+
+
+def _applying(
+    view: View, action: Action, wanted: JobFilter, report: RetryReport, *, skips_cancelled: bool, skips_sleeps: bool
+) -> Apply:
+    failures = FailedJobs(view.parts.database, view.parts.changed_retries, cutoff=wanted.before, report=report)
+    changes: dict[Action, Apply] = {
+        ACTIONS["retry"]: lambda group: failures.retry(id=group, skip_cancelled=skips_cancelled),
+        ACTIONS["forget"]: lambda group: failures.forget(id=group),
+        ACTIONS["cancel"]: lambda group: _cancel(view.queue, group),
+        ACTIONS["run"]: lambda group: sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in group),
+    }
+    return changes[action]
 
 
 def _pin(view: View, wanted: JobFilter, fields: dict[str, object]) -> JobFilter:

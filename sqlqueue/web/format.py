@@ -27,7 +27,7 @@ from .._admin.display import (
 from .._database.connections.reporting import OutOfTime
 from ..errors import SqlQueueError
 
-__all__ = ["FILTERS", "describe_error", "plural"]
+__all__ = ["FILTERS", "describe_error", "plural", "with_notes"]
 
 
 def _moment(value: datetime | None) -> str:
@@ -74,3 +74,10 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "can_run_now": can_run_now,
     "waits_for_ever": waits_for_ever,
 }
+
+
+def with_notes(outcome: str, notes: list[str]) -> str:
+    """
+    Append each note as a sentence. The page adds the last full stop.
+    """
+    return ". ".join([outcome, *(note[0].upper() + note[1:] for note in notes)])

@@ -20,6 +20,7 @@ from .._jobs.registry import Registry
 from .._jobs.signature import Signature
 from .._jobs.tasks import TaskSignature
 from ..errors import SqlQueueError
+from .format import with_notes
 from .view import NotFound, Rendering, View
 
 __all__ = ["has_fields", "retry_page", "retry_with_changes"]
@@ -81,14 +82,15 @@ def retry_with_changes(view: View) -> Rendering | str:
     changes = _changes(view.typed, list(_fields(job, view.parts.registry)))
     failed_at = parse_timestamp(view.parameters.get("failed_at", ""), "failed_at")
     try:
-        plan = view.parts.changed_retries.retry(id, changes, failed_at)
+        retried = view.parts.changed_retries.retry(id, changes, failed_at)
     except SqlQueueError as error:
         if failed_at != job.finished_at:  # what was typed is about other values
             raise
         return retry_page(view, str(error))
-    if plan is None:
+    if retried is None:
         return f"job {id} was retried or deleted meanwhile, so nothing was changed"
-    return f"job {id} retried {changes.describe()}"
+    _, report = retried
+    return with_notes(f"job {id} retried {changes.describe()}", report.notes())
 
 
 def has_fields(job: JobRecord, registry: Registry) -> bool:

@@ -755,7 +755,9 @@ def operate(role: Role) -> int:
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda number, frame: stop.set())
     dice = random.Random(f"{role.seed}/{role.name}")
-    operator = Operator(build_queue(role.url, role.name)[0], dice, Journal(role).note, queues=(*QUEUES, SERIAL_QUEUE), cleared=CLEARED)
+    queue = build_queue(role.url, role.name)[0]
+    movable = [name for name in QUEUES if name != CLEARED]
+    operator = Operator(queue, dice, Journal(role).note, queues=(*QUEUES, SERIAL_QUEUE), cleared=CLEARED, movable=movable)
     while not stop.wait(dice.uniform(0.05, 0.4)):
         operator.act()
     operator.resume()

@@ -54,6 +54,8 @@ class Operator:
     note: Callable[..., None]
     queues: Sequence[str]
     cleared: str
+    movable: Sequence[str] = ()
+    """The queues between which a retry may move jobs. They have the same workers, and none is cleared."""
 
     def act(self) -> None:
         weights = {self.retry: 6, self.cancel: 6, self.forget: 1, self.clear: 2, self.cancel_batch: 1, self.pause: 1, self.resume: 3}
@@ -112,8 +114,9 @@ class Operator:
             self._retry(self.dice.choice(failed))
 
     def _retry(self, job: FailedJob) -> None:
+        to_queue = self.dice.choice((None, *self.movable)) if job.queue in self.movable else None
         began = time.time()
-        if attempt(lambda: self.queue.failed.retry(id=job.id)) or insist(lambda: self._has_left(job)):
+        if attempt(lambda: self.queue.failed.retry(id=job.id, to_queue=to_queue)) or insist(lambda: self._has_left(job)):
             self.note("retried", push=push_of(job.payload), began=began, reason=job.reason)
 
     def forget(self) -> None:

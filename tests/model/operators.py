@@ -4,6 +4,8 @@ What an operator does to jobs, queues and batches.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from click.testing import CliRunner
 
 from sqlqueue.cli import main
@@ -90,8 +92,10 @@ class Operators(Machine):
     @operation(lambda self: self.model.failed)
     def retry_one(self) -> None:
         job = self.random.choice(self.model.failed)
-        with self.step(f"retry {job}"):
-            assert self.system.queue.failed.retry(id=[job.id]) == 1
+        to_queue = (None, *QUEUES)[self.model.step % 3] if "lanes" in self.planner.features else None
+        with self.step(f"retry {job} {to_queue=}"):
+            assert self.system.queue.failed.retry(id=[job.id], to_queue=to_queue) == 1
+            job.plan = replace(job.plan, queue=to_queue or job.plan.queue)
             self.model.retry(job)
 
     @operation(lambda self: self.model.failed)

@@ -29,7 +29,7 @@ SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
     *("fair key", "weighted queue"),
     *("series of an order key", "series of a limit", "completed alone", "follower returned"),
-    *("retrying", "released", "skipped", "retried", "reclaimed", "expired lease"),
+    *("retrying", "released", "skipped", "retried", "moved", "reclaimed", "expired lease"),
     *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),
     *("ended as shared", "ended as throttled", "ended as waited", "refused send", "unknown topic", "ended as unanswered"),
     *("reencrypted", "missing key"),

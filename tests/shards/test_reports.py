@@ -55,6 +55,11 @@ def test_a_bulk_command_leaves_what_reaches_a_later_shard_meanwhile(queue, monke
     assert "had been cancelled" not in "".join(said)
 
 
+def test_a_retry_moves_the_jobs_of_every_shard(queue):
+    assert cli("failed retry --all --to-queue new").output.count("no live worker takes jobs from the queue new") == 2
+    assert [queue.shard(name).pending("new") for name in queue.shards] == [1, 1]
+
+
 def test_status_has_each_shard_and_the_total(queue):
     output = cli("status").output
     assert re.findall(r"^-- shard (\w+)\n.*\ndefault +(\d)", output, re.MULTILINE) == [("eu", "1"), ("us", "2")]

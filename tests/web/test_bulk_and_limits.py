@@ -8,6 +8,7 @@ import html
 import re
 import time
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Annotated, Any
 
 import pytest
@@ -94,7 +95,7 @@ def test_an_interrupted_action_says_so_and_continues(page: Page, queue: Queue, e
     assert queue.failed.count() == 250
     page.unroute("**/jobs/change")
     page.get_by_role("button", name="Continue").click()
-    expect(page.get_by_role("status")).to_have_text("450 jobs retried.")
+    expect(page.get_by_role("status")).to_contain_text("450 jobs retried.")
     assert queue.pending() == 450
 
 
@@ -134,7 +135,7 @@ def test_a_retry_skips_cancelled_jobs_unless_that_is_unticked(
         expect(box := page.get_by_label("Skip the 2 cancelled jobs")).to_be_checked()
         box.set_checked(skip)
         page.get_by_role("button", name="Retry", exact=True).click()
-        expect(page.get_by_role("status")).to_have_text(note)
+        expect(page.get_by_role("status")).to_contain_text(note)
         assert queue.failed.count() == queue.failed.count(reason="cancelled") == left
 
 
@@ -233,3 +234,15 @@ def test_a_cached_chart_does_not_make_the_oldest_job_look_younger(
     monkeypatch.setattr(report_cache.Cache, "get", lambda self, key, compute: (compute(), 3600 * ("the chart" in key)))
     fill(engine, queue, "jobs", 1, available_at=datetime.now(UTC) - timedelta(hours=5, minutes=1))
     assert 'data-label="Oldest due">5 h' in client.get("/").text
+
+
+@pytest.mark.any_database
+def test_the_notes_of_a_retry_cover_all_its_steps(client: TestClient, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
+    monkeypatch.setattr(bulk, "time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda seconds: None))
+    job = queue.job(name="job", unique=True)(lambda: None)
+    for name in ("old", "new", "new"):
+        queue.cancel(job.options(queue=name).enqueue_now().id)
+    page = confirm(client, ask(client, all="yes"), rate="1")
+    assert "3 jobs retried. 2 retried jobs are without their unique key" in page
+    assert "No live worker takes jobs from the queue old." in page

@@ -112,7 +112,7 @@ def test_a_wrong_argument_is_changed_in_a_form(page, queue, parcel, caplog):
     look_at(page, "change-refused")
     page.get_by_role("textbox", name="parts").fill("2")
     page.get_by_role("button", name="Retry", exact=True).click()
-    expect(page.get_by_role("status")).to_have_text(f"Job {id} retried with a new value for 'parts', 'note'.")
+    expect(page.get_by_role("status")).to_contain_text(f"Job {id} retried with a new value for 'parts', 'note'.")
     queue.drain().assert_all_done()
     assert calls == ["reserve", (7, 2, "hunter1", "Storgata 1", "handle with care", 99)]
     assert (f"dashboard: ann: job {id} retried" in caplog.text, "care" in caplog.text) == (True, False)
@@ -139,7 +139,7 @@ def test_a_field_that_is_emptied_becomes_an_empty_string(page, queue, parcel):
     page.goto(f"failed/{id}/retry")
     page.locator("[name='value:note']").clear()
     page.locator("#proceed").click()
-    expect(page.get_by_role("status")).to_have_text(f"Job {id} retried with a new value for 'note'.")
+    expect(page.get_by_role("status")).to_contain_text(f"Job {id} retried with a new value for 'note'.")
     assert queue.arguments(id)["note"] == ""
 
 
@@ -185,7 +185,7 @@ def test_the_steps_of_a_job_are_read_and_it_is_retried_from_one(page, queue):
     page.get_by_role("link", name="Retry from its step").click()
     expect(page.locator("#consequences")).not_to_contain_text("reserve")
     page.get_by_role("button", name="Forget these steps and retry").click()
-    expect(page.get_by_role("status")).to_have_text(f"Job {id} retried from its step ' upload label'.")
+    expect(page.get_by_role("status")).to_contain_text(f"Job {id} retried from its step ' upload label'.")
     assert (statuses(queue.drain()), upload.calls) == (["done"], 2)
 
 
@@ -330,5 +330,6 @@ def test_a_string_without_an_annotation_changes_its_type_only_on_request(queue, 
     form = client.get(f"/failed/{id}/retry").text
     assert re.findall(r'name="unset:(\w+)"', form) == ["postcode"]
     hidden = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form))
-    client.post(f"/failed/{id}/retry", data=hidden | ticked | {"value:postcode": "10117"})
+    answer = client.post(f"/failed/{id}/retry", data=hidden | ticked | {"value:postcode": "10117"})
+    assert ". No live worker takes jobs from the queue default." in answer.text
     assert queue.arguments(id)["postcode"] == expected

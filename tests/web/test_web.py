@@ -125,7 +125,7 @@ def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer:
     assert queue.failed.count(name="fail") == 4
     page.locator("#failed-change, [id^=retry-group]").first.click()
     page.get_by_role("button", name="Retry 4 jobs").click()
-    expect(page.get_by_role("status")).to_have_text("4 jobs retried.")
+    expect(page.get_by_role("status")).to_contain_text("4 jobs retried.")
     assert queue.failed.count(name="fail") == 0
     damaged = queue.failed.list()[0]
     assert "damaged" in text(page, f"failed/{damaged.id}")
@@ -173,7 +173,7 @@ def test_retry_all_takes_only_the_group(page: Page, queue: Queue) -> None:
     text(page, "failed?queue=mail")
     page.locator("#retry-group-2").click()
     page.get_by_role("button", name="Retry 2 jobs").click()
-    expect(page.get_by_role("status")).to_have_text("2 jobs retried.")
+    expect(page.get_by_role("status")).to_contain_text("2 jobs retried.")
     assert sorted((job.queue, str(job.error_class).rpartition(".")[2]) for job in queue.failed.list()) == [
         *[("mail", "MyValueError")] * 3,
         ("other", "ValueError"),

@@ -104,6 +104,9 @@ class Commit:
             assert not isinstance(self.process, Worker), f"C4 a worker has brought back the failed {job}"
             assert row.id == job.id, f"F2 {job} is retried as #{row.id}"
             job.was_retried, job.failure, job.pushed_in = True, None, None
+            if (to_queue := job.retried_to.get(self.thread)) not in (None, job.queue):
+                job.queue = to_queue
+                self._note("moved", job)
             if job.batch is not None and row.batch_id is None:
                 job.batch.left.add(job)
                 for link in job.links():

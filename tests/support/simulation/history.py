@@ -84,6 +84,8 @@ class Job:
     runs: list[Run] = field(default_factory=list)
     was_retried: bool = False
     """By an operator."""
+    retried_to: dict[object, str | None] = field(default_factory=dict)
+    """The `to_queue` of each thread's latest retry. Only one of several concurrent retries takes effect."""
     retries: int = 0
     """Those of a task's own that were settled. Each changes its lane and `max_attempts`."""
     marked_at: float | None = None

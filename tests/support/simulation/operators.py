@@ -77,8 +77,11 @@ def retry(world: World, job: Job | None = None) -> None:
     failed = [world.history.by_id[id] for id in sorted(world.history.failed)]
     jobs = [job] if job else [one for one in failed if world.random.random() < 0.5]
     if jobs := [one for one in jobs if one.next_act.ending != "kill"]:
-        world.scheduler.note(f"retries {jobs}")
-        world.application.queue.failed.retry(id=[one.id for one in jobs])
+        to_queue = (None, *QUEUES)[sum(one.id for one in jobs) % 3]
+        world.scheduler.note(f"retries {jobs} {to_queue=}")
+        for one in jobs:
+            one.retried_to[world.scheduler.current] = to_queue
+        world.application.queue.failed.retry(id=[one.id for one in jobs], to_queue=to_queue)
 
 
 @operator
