@@ -77,7 +77,7 @@ def test_a_failure_that_is_dated_ahead_is_taken_and_does_not_move_the_cutoff(que
 @pytest.mark.databases("sqlite")
 def test_jobs_with_a_damaged_time_of_failure_can_be_forgotten(queue, observer, ids):
     with observer.connect() as connection:
-        connection.exec_driver_sql("UPDATE sqlqueue_failed_jobs SET failed_at = '1 May'")
+        connection.exec_driver_sql("UPDATE sqlqueue_failed_jobs SET failed_at = 99")
     assert queue.failed.forget(all=True) == 3
 
 

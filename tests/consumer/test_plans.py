@@ -190,7 +190,8 @@ def test_a_retry_reads_a_few_rows(crowd: Crowd) -> None:
     with metering(crowd) as readings:
         assert crowd.queue.failed.retry(id=[delivery.id for delivery in deliveries[:2]]) == 2
     # SQLAlchemy measures the INSERT like the rest, and explaining one is no reading.
-    assert_bounded("a retry", readings)
+    # The list of workers is read whole, and does not grow with the jobs.
+    assert_bounded("a retry", [reading for reading in readings if not reading.statement.startswith("SELECT sqlqueue_workers.queues")])
 
 
 @pytest.mark.parametrize("analyzed_rows", [None, 0, 2])

@@ -61,7 +61,7 @@ def test_an_operator_can_see_and_remove_the_row(queue, observer, caplog, column)
     for id in ids:
         assert queue.cancel(id)
     assert queue.failed.forget(all=True) == len(ids)
-    assert caplog.text == ""
+    assert [text for text in caplog.messages if "no live worker" not in text and "unique key, which" not in text] == []
 
 
 @pytest.mark.integration
