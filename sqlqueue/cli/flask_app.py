@@ -22,11 +22,12 @@ def is_flask_app(value: object) -> bool:
 
 
 @contextmanager
-def flask_context(given: object) -> Iterator[None]:
+def flask_context(given: object) -> Iterator[str | None]:
     """
     Enter the given application's context, or else that of the one which `flask` finds in the current directory.
 
-    Most projects can take a revision without their application. So a failure to load it only adds to a later error.
+    Most projects can take a revision without their application. So a failure to load it is only yielded, and added to
+    a later error.
     """
     try:
         app: Any = given if is_flask_app(given) else _load()
@@ -34,13 +35,13 @@ def flask_context(given: object) -> Iterator[None]:
         reason = describe(error)
     else:
         with app.app_context():
-            yield
+            yield None
         return
     try:
-        yield
+        yield reason
     except InstallError as error:
-        advice = "If you use `flask db`, set FLASK_APP to an application that loads"
-        raise InstallError(f"{str(error).removesuffix('.')}. {advice}: {reason}") from error
+        advice = "if you use `flask db`, set FLASK_APP to an application that loads"
+        raise InstallError(f"{error} ({advice}: {reason})") from error
 
 
 def _load() -> Any:

@@ -51,7 +51,8 @@ UNKNOWN_HISTORY = "# If an earlier revision has brought the tables to version N,
     "--dir",
     "directory",
     type=click.Path(path_type=Path),
-    help="Where you run alembic or flask, or the folder of script.py.mako.  [default: here, or the project's root]",
+    help="Where you run alembic or flask, or the folder of script.py.mako.  "
+    "[default: here, or beside the pyproject.toml that has [tool.sqlqueue]]",
 )
 @click.option(
     "-c",
@@ -137,16 +138,20 @@ def _open_project(location: Location, queue: Queue) -> Iterator[Project]:
     add_current_directory()  # revisions may import the application
     with ExitStack() as stack:
         directory = flask_directory(location)
+        failure = None
         if directory is not None:
             source = parts_of(queue).database.source
             app = loaded_app()
             with working_in(directory):
-                stack.enter_context(flask_context(None if app is None else app.value))
+                failure = stack.enter_context(flask_context(None if app is None else app.value))
             if source not in (None, parts_of(queue).database.source):  # the application's factory has replaced --url
                 queue.reconfigure(source)
         project = find_project(location)
         with working_in(project.directory):
             yield project
+    if project.is_flask and failure is not None:
+        warning = f"`flask db` needs your application, which did not load here: {failure}"
+        tell(logging.WARNING, Failure(warning).message)
 
 
 def _defects_if_reachable(queue: Queue, directory: Path) -> list[Defect]:

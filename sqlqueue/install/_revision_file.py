@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Sequence
-from importlib import import_module
 from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Any
@@ -68,20 +67,23 @@ def _add_missing_imports(written: Script, code: RevisionCode) -> None:
     """
     Add the imports that the template has no place for, after its own.
     """
-    names = vars(written.module)
-    missing = [] if "op" in names else ["from alembic import op"]
-    if code.module not in names:
-        missing.append(code.imports)
-    elif names[code.module] is not import_module(f"sqlqueue.{code.module}"):
-        raise InstallError(f"{TEMPLATE} uses the name {code.module} for something else")
-    if not missing:
-        return
     path = Path(written.path)
     source = path.read_bytes()
+    module = ast.parse(source)
+    if any(_imports_another(node, code.module) for node in ast.walk(module)):
+        raise InstallError(f"{TEMPLATE} uses the name {code.module} for something else")
+    needed = {"op": "from alembic import op", code.module: code.imports}
+    missing = [line for name, line in needed.items() if not hasattr(written.module, name)]
     lines = source.splitlines(keepends=True)
     newline = "\r\n" if b"\r\n" in source else "\n"
-    lines.insert(_line_for_imports(ast.parse(source)), "".join(line + newline for line in missing).encode())
+    lines.insert(_line_for_imports(module), "".join(line + newline for line in missing).encode())
     path.write_bytes(b"".join(lines))
+
+
+def _imports_another(node: ast.AST, name: str) -> bool:
+    if not isinstance(node, ast.Import | ast.ImportFrom) or getattr(node, "module", None) == "sqlqueue":
+        return False
+    return any((alias.asname or alias.name.partition(".")[0]) == name for alias in node.names)
 
 
 def _line_for_imports(module: ast.Module) -> int:

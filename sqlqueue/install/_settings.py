@@ -112,9 +112,10 @@ def _read_project(ini: Path, toml: Path, section: str | None, started_in: Path) 
     else:
         if not (_asks_flask(folder) and (folder / INI).is_file()):
             return Project(config, Path.cwd(), _alembic_command(ini, toml, section), databases=_databases(config))
+    folder = folder.resolve()
     # Nobody runs a project's commands inside its folder of scripts.
-    directory = started_in if folder.samefile(Path()) else Path.cwd()
-    return _located_by_code(config, folder.resolve(), directory)
+    directory = next(place for place in (Path.cwd(), started_in, folder.parent) if place != folder)
+    return _located_by_code(config, folder, directory)
 
 
 def _read_config(ini: Path, toml: Path, section: str) -> tuple[Config, str | None]:

@@ -1,5 +1,5 @@
 """
-Looks for Alembic's files below a directory, so that an error can name the option that leads to them.
+Looks for Alembic's files around a directory, so that an error can name the option that leads to them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,9 @@ def suggest_options(directory: Path) -> list[str]:
                 settings += _options_for(directory, folder / name)
         if TEMPLATE in names:
             folders.append(["--dir", str(folder)])
-    return [shlex.join(options) for options in (settings or folders)[:MAX_SUGGESTIONS]]
+    parents = [parent for parent in directory.parents if os.path.isfile(parent / "alembic.ini")]
+    above = [["--dir", os.path.relpath(parent, directory)] for parent in parents]
+    return [shlex.join(options) for options in (settings or above or folders)[:MAX_SUGGESTIONS]]
 
 
 def script_locations(ini: Path) -> dict[str, str]:

@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from tests.migrations.layouts import failure_of, has_tables, install, next_command, replace_in, shell, write, written_by
+from tests.migrations.layouts import failure_of, has_tables, install, next_command, shell, write, written_by
 from tests.support.cli import directory
 
 __all__ = ["directory"]
@@ -118,7 +118,25 @@ def test_env_py_need_not_mention_flask():
 
 def test_an_application_that_cannot_start_is_not_needed_in_a_plain_project():
     start(extension="raise SystemExit('no secret key')")
-    assert next_command(install()) == "flask db upgrade"
+    result = install()
+    assert next_command(result) == "flask db upgrade"
+    assert "no secret key" in result.stderr
+
+
+def test_inside_the_folder_of_scripts_the_next_command_leaves_it(monkeypatch):
+    start()
+    monkeypatch.chdir("migrations")
+    assert next_command(install()) == "cd .. && flask db upgrade"
+
+
+def test_an_application_without_its_folder_is_told_to_create_it():
+    start(folder=None)
+    assert "flask db init" in failure_of()[0]
+
+
+def test_a_given_folder_comes_before_that_of_flask_alembic(directory):
+    start(extension="Alembic(app)", folder="other")
+    assert written_by(install("--dir", "other")).parent == directory / "other/versions"
 
 
 def test_an_application_that_runs_its_server_at_import_does_not_start_it(monkeypatch):
@@ -131,7 +149,7 @@ def test_an_application_that_runs_its_server_at_import_does_not_start_it(monkeyp
 def test_a_project_of_plain_alembic_does_not_import_the_application():
     start(extension="(HERE / 'imported').touch()")
     write("alembic.ini", "[alembic]\nscript_location = migrations")
-    replace_in("migrations/env.py", "current_app", "app")
+    Path("migrations/alembic.ini").unlink()
     assert next_command(install()) == "alembic upgrade head"
     assert not Path("imported").exists()
 

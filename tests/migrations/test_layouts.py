@@ -4,6 +4,7 @@
 
 import re
 import shlex
+import sys
 from pathlib import Path
 
 import pytest
@@ -75,7 +76,7 @@ def type_in(line):
 
 
 def suggested_options():
-    return shlex.split(re.search(r"this command with (.*?)(\. If|$)", failure_of()[0])[1])
+    return shlex.split(re.search(r"this command with (.*?)( \(if|$)", failure_of()[0])[1])
 
 
 def paste(lines, rev_id="own", parent=None, folder="db/versions"):
@@ -107,6 +108,7 @@ def test_settings_may_be_split_between_two_files():
     start(ini=None)
     write("backend/pyproject.toml", '[tool.alembic]\nscript_location = "%(here)s/../db"')
     write("local.ini", "[alembic]\nurl = sqlite:///shop.db")
+    assert "[gone]" in failure_of("-c", "local.ini", "-c", "backend/pyproject.toml", "-n", "gone")[0]
     type_in(next_command(install("-c", "local.ini", "-c", "backend/pyproject.toml")))
     assert has_tables("shop.db")
 
@@ -139,7 +141,9 @@ def test_the_next_command_enters_the_directory_of_the_project():
 
 
 @pytest.mark.parametrize("ini", ["acme/db/alembic.ini", "acme/alembic.ini", None])
-def test_a_project_whose_own_program_sets_the_location(ini):
+def test_a_project_whose_own_program_sets_the_location(ini, monkeypatch):
+    for extension in ("flask_migrate", "flask_alembic"):  # with them, Flask would add the directory to the import path
+        monkeypatch.setitem(sys.modules, extension, None)
     start(ini, scripts="acme/db", location="replaced")
     write("acme/types.py", "")
     paste("import acme.types\ndef upgrade(): pass", folder="acme/db/versions")
@@ -149,6 +153,17 @@ def test_a_project_whose_own_program_sets_the_location(ini):
     config.set_main_option("url", "sqlite:///shop.db")
     command.upgrade(config, "head")
     assert has_tables("shop.db")
+
+
+def test_a_named_section_is_not_overlooked_beside_the_template():
+    start("db/alembic.ini", "shop")
+    assert failure_of("--dir", "db")[0].endswith("-n: shop")
+
+
+def test_in_a_subdirectory_the_error_points_to_the_project(monkeypatch):
+    start()
+    monkeypatch.chdir("db/versions")
+    assert next_command(install(*suggested_options())) == "cd ../.. && alembic upgrade head"
 
 
 def test_the_first_revision_goes_to_the_first_of_several_locations():
@@ -178,6 +193,7 @@ def test_imports_that_the_template_lacks_are_added(removed):
     ("old", "new", "error"),
     [
         ('${upgrades or "pass"}', "pass", "has no ${upgrades}"),
+        ("import op", "import op; import json as migrations", "uses the name migrations"),
         ('${imports or ""}', "import json as migrations", "uses the name migrations"),
         ('${imports or ""}', "import nowhere_to_be_found", "ModuleNotFoundError"),
         ('${imports or ""}', "raise SystemExit('no settings')", "no settings"),
