@@ -34,7 +34,8 @@ def refuse_if_ended(session: object, error: Exception) -> None:
     if transaction is not None and not transaction.is_active:
         raise TransactionEnded(
             "this session's transaction is already committed or rolled back, as in a listener of after_commit, "
-            "so nothing can join it. Push before the commit, or call enqueue_now(…), which commits by itself"
+            "so nothing can join it. Push before the commit, or call enqueue_now(…), which commits by itself. "
+            "In a listener of after_begin the session is not ready yet: push on the Connection that it receives"
         ) from error
 
 

@@ -62,6 +62,20 @@ async def test_a_listener_after_an_async_commit_enqueues_now(queue, observer, se
     assert len(job_ids(observer, queue)) == 1
 
 
+@pytest.mark.databases("sqlite")
+def test_a_listener_of_after_begin_pushes_on_its_connection(queue, engine, observer, mail):
+    def listener(session, transaction, connection):
+        with pytest.raises(NotTransactional, match=r"after_begin.*push on the Connection"):
+            mail.push(session)
+        mail.push(connection)
+
+    with Session(engine) as session:
+        sa.event.listen(session, "after_begin", listener)
+        session.add(Order(id=1))
+        session.commit()
+    assert len(job_ids(observer, queue)) == 1
+
+
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 @pytest.mark.parametrize(("end", "count"), [(Session.commit, 1), (Session.rollback, 0)])
 def test_a_two_phase_session_with_two_engines_pushes_on_the_connection_to_the_queue(queue, engine, observer, mail, end, count):
