@@ -231,6 +231,15 @@ def test_a_model_that_would_arrive_changed_is_refused(taking):
         taking(Masking).bind(Masking(name="Anna"))
 
 
+@pytest.mark.parametrize(("validates", "kind"), [(False, int), (True, float)])
+def test_a_default_is_converted_only_if_the_model_validates_it(stored, got, validates, kind):
+    class Fee(BaseModel, validate_default=validates):
+        amount: float = 0
+
+    stored(Fee, Fee())
+    assert type(got[0].amount) is kind
+
+
 def test_an_unset_default_need_not_come_back_from_json(queue, taking, got):
     taking(Loose, unique=True).enqueue_now(Loose(ids=(1,)))
     queue.drain()
