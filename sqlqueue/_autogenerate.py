@@ -25,7 +25,7 @@ TableName = tuple[str | None, str]
 """A schema, and the name of a table."""
 
 # Every version of the two tables has these columns.
-JOB_COLUMNS = {"payload", "available_at", "reserved_until", "reserved_by", "reserved_token"}
+JOB_COLUMNS = {"payload", "available_at", "due_at", "ordered_by", "unique_key", "chain", "batch_id"}
 CONTROL_COLUMNS = {"name", "value", "created_at"}
 COMPARISONS = ("tables", "constraints", "types", "server_defaults")
 LOGGERS = ("alembic.ddl.postgresql", *(f"alembic.autogenerate.compare.{name}" for name in COMPARISONS))

@@ -15,8 +15,9 @@ from ..install._direct import apply_steps, render_script, render_sql
 from ..migrations._citus import render_triggers, unprotected_tables
 from ._types import choice
 from .app import WrongUsage, find_queue, open_queue, takes_database
+from .install import install  # earlier releases define it here
 
-__all__ = ["migrate"]
+__all__ = ["install", "migrate"]
 
 
 @click.command()
