@@ -256,7 +256,8 @@ def retry(
     elif wanted or not ids:
         retry_jobs = partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled, to_queue=to_queue)
         try:
-            _change(retry_jobs, "put back", wanted, filters, everything)
+            # `failed list` shows the newest first, but jobs with an order key have to return oldest first.
+            _change(retry_jobs, "put back", sorted(wanted), filters, everything)
         finally:
             _warn(*report.describe_counts())
     if dry_run:

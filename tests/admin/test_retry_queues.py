@@ -87,6 +87,15 @@ def test_the_rate_of_the_command_holds_for_ids(retry, fail, monkeypatch):
     assert pauses == [0.5, 0.5]
 
 
+def test_jobs_return_in_the_order_of_their_ids_however_they_are_typed(queue, retry, fail, monkeypatch):
+    claimed = []
+    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: claimed.extend(queue.claim("old"))))
+    first = fail(ordered_by="ann")
+    second = fail(ordered_by="ann")
+    retry(second, first, "--rate", 1)
+    assert [delivery.id for delivery in claimed] == [first]
+
+
 def test_moved_jobs_keep_their_options_and_their_order(queue, observer, retry, serve, fail):
     serve("new")
     first = fail(ordered_by="ann", fair_by="shop/7", priority=-3, unique="a")
