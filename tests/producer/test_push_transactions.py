@@ -291,6 +291,13 @@ def test_flask_sqlalchemy_with_one_database_is_not_asked_about_its_models(flask_
 
 
 @pytest.mark.databases("sqlite")
+def test_a_push_does_not_need_the_private_name_of_flask_sqlalchemy(flask_db, send_invoice, monkeypatch):
+    monkeypatch.setattr(FlaskSession, "get_bind", lambda *_, **__: flask_db.engine)
+    monkeypatch.delattr(flask_db.session(), "_db")
+    assert send_invoice.push(flask_db.session, 1).created
+
+
+@pytest.mark.databases("sqlite")
 def test_a_router_that_overrides_that_of_flask_sqlalchemy_is_asked_about_each_model(
     flask_db: SQLAlchemy, elsewhere: Engine, send_invoice: JobOfNumber
 ) -> None:

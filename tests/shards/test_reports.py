@@ -47,7 +47,9 @@ def test_a_bulk_command_leaves_what_reaches_a_later_shard_meanwhile(queue, monke
                 late.extend(us.push_named(session, "write", {}).id for _ in range(2))
             us.cancel(late[0])
 
-    us, late, said = queue.shard("us"), [], []
+    us = queue.shard("us")
+    late = []
+    said = []
     Clock(queue).advance(1)
     monkeypatch.setattr(click, "echo", meanwhile)
     cli(command)

@@ -135,7 +135,8 @@ def _is_only_engine_of_flask(session: Any, bind: sa.Engine | sa.Connection) -> b
     flask = sys.modules.get("flask_sqlalchemy.session")
     if flask is None or getattr(session.get_bind, "__func__", None) is not flask.Session.get_bind:
         return False
-    return bool(session._db.engines == {None: bind})  # noqa: SLF001  # a session has no accessor for its extension
+    extension = getattr(session, "_db", None)  # it has no accessor; if it is renamed, a push is only slower
+    return extension is not None and extension.engines == {None: bind}
 
 
 def is_sharded(session: object) -> bool:
