@@ -79,16 +79,16 @@ class Supervisor:
         services = Services(settings, parts, environment, make_host=make_host, patience=patience, restart=self._restart)
         self.services = services
         self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.may_connect)
-        self._claiming = self._service("claim", self._claim)
-        self._settling = self._service("settle", self._settle)
+        self._claiming = self._service("claim", self._claim, Urgency.JOBS)
+        self._settling = self._service("settle", self._settle, Urgency.JOBS)
         self._renewing = self._service("renew", partial(self._repeat, services.renewer.step), Urgency.RENEWAL)
         beat = partial(self._repeat, services.heartbeat.step, then=services.deregister)
         fire = partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)
         self._periodic = [
-            self._service("steer", partial(self._repeat, services.steering.step), Urgency.SHORT),
-            self._service("heartbeat", beat, Urgency.SHORT),
-            self._service("maintain", partial(self._repeat, services.maintenance.step)),
-            self._service("schedule", fire),
+            self._service("steer", partial(self._repeat, services.steering.step), Urgency.CONTROLS),
+            self._service("heartbeat", beat, Urgency.HEARTBEAT),
+            self._service("maintain", partial(self._repeat, services.maintenance.step), Urgency.CHORES),
+            self._service("schedule", fire, Urgency.CHORES),
         ]
         self._running = [
             self._thread(f"slot-{number + 1}", partial(self._serve_slot, number))
@@ -207,9 +207,7 @@ class Supervisor:
 
         return threading.Thread(target=work, name=f"sqlqueue-{name}", daemon=True)
 
-    def _service(
-        self, name: str, run: Callable[[], object], urgency: Urgency = Urgency.MAY_WAIT_FOR_LOCKS
-    ) -> threading.Thread:
+    def _service(self, name: str, run: Callable[[], object], urgency: Urgency) -> threading.Thread:
         """
         A thread whose transactions count towards the worker's quota of connections.
         """

@@ -19,20 +19,21 @@ __all__ = ["ConnectionQuota", "Urgency", "within_quota"]
 
 QUIET_CONNECTIONS = 2
 BUSY_CONNECTIONS = 4
-MIN_PATIENCE = 0.5  # seconds after which a transaction may count as stuck
-STUCK_FACTOR = 10  # it also has to take so many times as long as the last one, or the server is just slow
+STUCK_AFTER = 0.5  # seconds for which a transaction may keep the other threads of a quiet worker waiting
 
 within_quota: ContextVar[Callable[[], AbstractContextManager[None]]] = ContextVar("sqlqueue_quota", default=nullcontext)
 """Makes the context manager in which this thread runs a transaction on the queue's own connections."""
 
 
 class Urgency(IntEnum):
-    MAY_WAIT_FOR_LOCKS = 0
-    """Claims, settlements, schedules and maintenance. Together they leave one connection to the others."""
-    SHORT = 1
-    """Controls and heartbeats."""
-    RENEWAL = 2
-    """As `SHORT`, and it never waits to save a connection."""
+    CHORES = 0
+    """Schedules and maintenance."""
+    JOBS = 1
+    """Claims and settlements."""
+    CONTROLS = 2
+    HEARTBEAT = 3
+    RENEWAL = 4
+    """It never waits to save a connection."""
 
 
 class ConnectionQuota:
@@ -51,7 +52,6 @@ class ConnectionQuota:
         self._holders: dict[int, tuple[Urgency, float]] = {}
         """The threads in a transaction, each with the time at which it began."""
         self._waiting: dict[int, Urgency] = {}
-        self._last_took = 0.0
 
     @contextmanager
     def taking(self, urgency: Urgency) -> Iterator[None]:
@@ -61,42 +61,51 @@ class ConnectionQuota:
             return
         with self._changed:
             self._wait(thread, urgency)
-            began = time.monotonic()
-            self._holders[thread] = urgency, began
+            self._holders[thread] = urgency, time.monotonic()
         try:
             yield
         finally:
             with self._changed:
                 del self._holders[thread]
-                self._last_took = time.monotonic() - began
                 self._changed.notify_all()
 
     def _wait(self, thread: int, urgency: Urgency) -> None:
         self._waiting[thread] = urgency
         try:
             while True:
-                is_next = max(self._waiting, key=self._waiting.__getitem__) == thread
-                pause = self._pause(urgency) if is_next else math.inf
+                pause = self._pause(urgency) if self._next_thread() == thread else math.inf
                 if pause <= 0:
                     return
-                self._changed.wait(min(pause, MIN_PATIENCE))  # nothing reports that the worker has become busy
+                self._changed.wait(min(pause, STUCK_AFTER))  # nothing reports that the worker has become busy
         finally:
             del self._waiting[thread]
             self._changed.notify_all()
 
+    def _next_thread(self) -> int | None:
+        # Chores queue up with claims and settlements, or a busy worker would never get to them.
+        ranks = {thread: max(urgency, Urgency.JOBS) for thread, urgency in self._waiting.items()}
+        allowed = [thread for thread, urgency in self._waiting.items() if self._has_room(urgency)]
+        return max(allowed, key=ranks.__getitem__, default=None)
+
+    def _in_use(self) -> int:
+        return len(self._holders) + int(self._has_listener())
+
+    def _has_room(self, urgency: Urgency) -> bool:
+        """
+        Whether the budget allows this transaction. Chores and controls may block, so they never fill the budget alone.
+        """
+        free = BUSY_CONNECTIONS - self._in_use()
+        if free != 1:
+            return free > 1
+        if urgency is Urgency.CONTROLS:  # their statement also reads tables that plain jobs do not need
+            return any(held is Urgency.JOBS for held, _ in self._holders.values())
+        return urgency is not Urgency.CHORES
+
     def _pause(self, urgency: Urgency) -> float:
         """
-        Seconds until a thread may take a connection, unless a transaction ends before.
+        Seconds for which a thread waits for a connection that is in use, rather than open another.
         """
-        if not self._holders:
+        if self._in_use() < QUIET_CONNECTIONS or urgency is Urgency.RENEWAL or not self._is_quiet():
             return 0.0
-        outside = int(self._has_listener())
-        in_use = len(self._holders) + outside
-        may_be_blocked = outside + sum(held is Urgency.MAY_WAIT_FOR_LOCKS for held, _ in self._holders.values())
-        takes_the_reserve = urgency is Urgency.MAY_WAIT_FOR_LOCKS and may_be_blocked >= BUSY_CONNECTIONS - 1
-        if in_use >= BUSY_CONNECTIONS or takes_the_reserve:
-            return math.inf
-        if in_use < QUIET_CONNECTIONS or urgency is Urgency.RENEWAL or not self._is_quiet():
-            return 0.0
-        newest = max(began for _, began in self._holders.values())
-        return newest + max(MIN_PATIENCE, STUCK_FACTOR * self._last_took) - time.monotonic()
+        oldest = min(began for _, began in self._holders.values())
+        return oldest + STUCK_AFTER - time.monotonic()
