@@ -29,6 +29,7 @@ __all__ = [
     "delete_dead_worker",
     "deregister_worker",
     "describe_unserved",
+    "has_other_workers",
     "is_unserved",
     "list_workers",
     "register_worker",
@@ -98,6 +99,14 @@ def register_worker(
         "ended": 0,
     }
     database_of(connection.dialect).insert_if_absent(connection, tables.workers, values)
+
+
+def has_other_workers(connection: sa.Connection, tables: Tables, name: str) -> bool:
+    """
+    Whether any other worker has a row, however old its heartbeat is.
+    """
+    workers = tables.workers.c
+    return connection.scalar(sa.select(workers.id).where(workers.id != name).limit(1)) is not None
 
 
 def write_heartbeat(

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import partial
 
 from .._database.queue_database import QueueDatabase
+from .._jobs.grace import Grace, no_grace
 from .._jobs.registry import Registry
 from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
@@ -40,13 +41,16 @@ class Consumer:
         registry: Registry,
         listeners: Listeners,
         clock: Callable[[], float] = time.monotonic,
+        grace: Grace = no_grace,
     ) -> None:
         self.finder = finder = Finder(database, registry.held_queues, clock)
         self.locked = locked = LockedKeys(database, clock)
         self.watch = watch = SnapshotWatch()
         self.pacer = pacer = Pacer(registry, clock)
-        transition = partial(Transition, tables=database.tables, registry=registry, locked=locked, watch=watch)
-        self.repairs = repairs = Repairs(database, finder, locked, watch, pacer)
+        transition = partial(
+            Transition, tables=database.tables, registry=registry, locked=locked, watch=watch, grace=grace
+        )
+        self.repairs = repairs = Repairs(database, finder, locked, watch, pacer, grace)
         self.writer = OutcomeWriter(database, registry, transition, listeners, clock, finder, locked, repairs)
         self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer, pacer)
 

@@ -17,6 +17,7 @@ import sqlalchemy as sa
 from .._database import DATABASE_ERRORS, database_of, first_line
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Query, Tables, built_once
+from .._jobs.grace import Grace
 from .._lifecycle.batches import fold_batch
 from .._lifecycle.transition import FollowUp
 from .._telemetry.logs import log
@@ -43,6 +44,7 @@ class Repairs:
     _locked: LockedKeys
     _watch: SnapshotWatch
     _pacer: Pacer
+    _grace: Grace
 
     def follow_up(self, work: FollowUp) -> bool:
         """
@@ -148,7 +150,7 @@ class Repairs:
         return admission
 
     def _admission(self, connection: sa.Connection) -> Admission:
-        return Admission(connection, self._database.tables, self._locked, self._watch, self._pacer)
+        return Admission(connection, self._database.tables, self._locked, self._watch, self._pacer, grace=self._grace)
 
     def _fold(self, id: int, connection: sa.Connection) -> int | None:
         if (BATCH, id) in self._locked.keys:
@@ -162,7 +164,7 @@ class Repairs:
         """
         tables = self._database.tables
         *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
-        found = stalled_keys(connection, tables, self._watch, self._pacer, gates_in_use)
+        found = stalled_keys(connection, tables, self._watch, self._pacer, gates_in_use, grace=self._grace)
         if has_changes:
             found = found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()}
         return found

@@ -80,6 +80,8 @@ class Screening:
         self._quarantine = request.quarantine
         self.takes_no_abandoned = request.quarantine is Quarantine.LAST_ATTEMPT
         """More abandoned jobs would only be put back."""
+        self.grace = transition.grace()
+        """Jobs whose lease ended less than so many seconds ago are left to their workers."""
         self._transition = transition
         self._connection = transition.connection
         self._tables = transition.tables
@@ -90,7 +92,9 @@ class Screening:
         Keep the rows that would only be put back out of a filter.
         """
         never_rerun = wanted.never_rerun or self._request.never_rerun
-        return replace(wanted, skip=self.skip, fresh_only=self.takes_no_abandoned, never_rerun=never_rerun)
+        return replace(
+            wanted, skip=self.skip, fresh_only=self.takes_no_abandoned, grace=self.grace, never_rerun=never_rerun
+        )
 
     def screen(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
         """
@@ -99,7 +103,7 @@ class Screening:
         if not rows:
             return []
         now = in_utc(rows[0].now)
-        rows = self._renew_own(rows, now)
+        rows = self._leave_to_holders(rows, now)
         rows = self._skip_stopped(lane, rows, now)
         candidates, failures, quarantined = self._judge(lane, rows, lease, now)
         if len(candidates) < len(rows) or self._quarantine:
@@ -130,9 +134,9 @@ class Screening:
         tasks = [job.delivery for job in candidates if RESERVED in job.delivery.payload]
         return find_revoked(self._connection, self._tables, tasks) if tasks else set()
 
-    def _renew_own(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
+    def _leave_to_holders(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
         """
-        Renew the ended leases of jobs that this worker still runs.
+        Renew the ended leases of jobs that this worker still runs, and put back those that others may still run.
         """
         abandoned = [row for row in rows if row.lease_end is not None]
         if not abandoned:
@@ -140,7 +144,14 @@ class Screening:
         own = {row.id: row for row in abandoned if (row.id, row.token) in self._request.held}
         lease_end = now + timedelta(seconds=self._request.lease)
         self._postpone([row._replace(lease_end=lease_end) for row in own.values()], lease_end)
-        return [row for row in rows if row.id not in own]
+        # The statement may have hung through an outage, so the grace of its filter may be outdated.
+        self.grace = self._transition.grace()
+        since = now - timedelta(seconds=self.grace)
+        others = [row for row in abandoned if row.id not in own]
+        spared = {row.id: row for row in others if self.grace and in_utc(row.lease_end) > since}
+        if spared:
+            undo_lease(self._connection, self._tables, spared.values())
+        return [row for row in rows if row.id not in own and row.id not in spared]
 
     def _skip_stopped(self, lane: Lane, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
         """

@@ -93,7 +93,8 @@ _MYSQL_NUMBERS = _by_code(
         # 1180: an error during COMMIT. 0: PyMySQL's InterfaceError on a closed socket.
         ErrorKind.LOST: (
             "0 1053 1077 1079 1080 1152 1154 1156 1158 1159 1160 1161 1180 1181 1184 1927 "
-            "2002 2003 2005 2006 2013 2014 2055 3169 4031 4081 4082"
+            "2002 2003 2005 2006 2013 2014 2055 3169 4031 4081 4082 "
+            "9001 9002 9501"  # ProxySQL or RDS Proxy cannot reach the server
         ),
         ErrorKind.MISSING_TABLES: "1054 1146 1176",
         ErrorKind.REFUSED: "1044 1045 1049 1130 1142 1143 1227 1698 1820 1862 2026 3118 3159 3955 4150 4151",

@@ -155,7 +155,7 @@ def _claim_on_sqlite(
     connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter
 ) -> list[ClaimedRow]:
     jobs = table_name(connection, tables.jobs)
-    conditions = [wanted.is_due(sqlite.NOW), *wanted.conditions("length")]
+    conditions = [wanted.is_due(sqlite.NOW), *wanted.conditions(database_of(connection.dialect), "length")]
     if wanted.after is not None:
         conditions.append("(available_at, id) >= (:after, :after_id)")
     select = f"""
@@ -238,13 +238,14 @@ def _lock_by_primary_key(connection: sa.Connection, tables: Tables, columns: str
     MariaDB keeps the lock on every entry that it reads in another index, also on the one after the range. That entry
     is a running job's, which could be neither renewed nor settled while a worker that was cut off keeps its claim open.
     """
+    conditions = " AND ".join(wanted.conditions(database_of(connection.dialect), "length"))
     found: list[Any] = []
     for _ in range(_MARIADB_ROUNDS):
         select = f"""
             SELECT {columns}, CAST(due_time AS CHAR) AS due_time, due_id
             FROM (SELECT id AS due_id, available_at AS due_time {_from_due_rows(connection, tables, wanted)}) AS due
             LEFT JOIN {table_name(connection, tables.jobs)} FORCE INDEX (PRIMARY)
-                ON id = due_id AND available_at = due_time AND {" AND ".join(wanted.conditions("length"))}
+                ON id = due_id AND available_at = due_time AND {conditions}
             FOR UPDATE SKIP LOCKED"""
         rows = connection.execute(text(select, "payload", "others", "due_time", "due_id"), wanted.values)
         due = sorted(rows, key=itemgetter(2, 3))
@@ -261,7 +262,7 @@ def _from_due_rows(connection: sa.Connection, tables: Tables, wanted: ClaimFilte
     """
     The SELECT of the candidates, without its columns and its lock.
     """
-    conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
+    conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions(database_of(connection.dialect), "length")]
     if wanted.after is not None:
         # InnoDB finds no range in a comparison of tuples. The id matters because bulk pushes share one due time.
         conditions.append("(available_at > :after OR (available_at = :after AND id >= :after_id))")
@@ -288,7 +289,8 @@ def _claim_on_postgresql(
     connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter
 ) -> list[ClaimedRow]:
     jobs = table_name(connection, tables.jobs)
-    conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", postgresql.AMONG_IDS)]
+    conditions = [wanted.is_due("statement_timestamp()")]
+    conditions += wanted.conditions(database_of(connection.dialect), "octet_length", postgresql.AMONG_IDS)
     if wanted.after is not None:
         conditions.append("(available_at, id) >= (:after, :after_id)")
     statement = _select_and_update(

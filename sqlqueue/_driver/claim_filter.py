@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from .._database import Database
 from .._database.schema import FAR
 from .._jobs.stored_keys import fair_prefix
-from .states import ABANDONED
+from .states import ABANDONED, outside_grace
 
 __all__ = ["MAX_PREFETCH_BYTES", "ClaimFilter", "key_range"]
 
@@ -39,6 +40,8 @@ class ClaimFilter:
     """The due time and id of the first row to read. Rows before it are gone or taken."""
     fresh_only: bool = False
     """No jobs whose last worker died."""
+    grace: int = 0
+    """No jobs whose lease ended less than so many seconds ago."""
     prefetch: bool = False
     """The jobs are going to wait in memory: only small ones that have another attempt if the worker dies."""
     plain: bool = False
@@ -98,7 +101,7 @@ class ClaimFilter:
         any_key = f"(SELECT '' FROM {jobs} WHERE fair_key > :low AND fair_key < :high ORDER BY fair_key LIMIT 1)"
         return f"COALESCE({column}, {any_key})"
 
-    def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
+    def conditions(self, database: Database, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """
         The conditions as SQL. Only numbers and checked names are written into it.
         """
@@ -114,6 +117,8 @@ class ClaimFilter:
             yield f"{length_in_bytes}(payload) <= {self.max_bytes}"
         if self.unparks or self.fresh_only or self.prefetch:
             yield f"reserved_until IS NULL AND COALESCE(reserved_token, '') <> '{ABANDONED}'"
+        elif self.grace:
+            yield outside_grace(database, self.grace)
         if self.prefetch:
             yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {MAX_PREFETCH_BYTES}"
             if self.never_rerun:

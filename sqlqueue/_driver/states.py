@@ -44,6 +44,7 @@ __all__ = [
     "leased_by",
     "lock_leases",
     "old_position",
+    "outside_grace",
     "read_leases",
     "reservation_columns",
     "returned_token",
@@ -126,6 +127,13 @@ def has_lease(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
     Whether a job is leased or abandoned.
     """
     return jobs.c.reserved_until.is_not(None)
+
+
+def outside_grace(database: Database, seconds: int) -> str:
+    """
+    As SQL: a job has no lease, or one that ended at least so many seconds ago.
+    """
+    return f"(reserved_until IS NULL OR reserved_until <= {database.seconds_ago(seconds)})"
 
 
 def is_unstarted(jobs: sa.Table) -> sa.ColumnElement[bool]:

@@ -20,6 +20,7 @@ from .._finished.recording import record_finished
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason
+from .._jobs.grace import Grace, cautious_grace
 from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
@@ -77,6 +78,7 @@ class Transition:
         ctid: where to read the row, if it is about a single job. See `checked_ctid`.
         locked: see `Admission`.
         watch: see `Admission`.
+        grace: for how long expired leases still count.
     """
 
     def __init__(
@@ -88,10 +90,12 @@ class Transition:
         *,
         locked: LockedKeys | None = None,
         watch: SnapshotWatch | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
         self.connection = connection
         self.tables = tables
-        self.admission = Admission(connection, tables, locked, watch)
+        self.admission = Admission(connection, tables, locked, watch, grace=grace)
+        self.grace = grace
         self.registry = registry
         self.ctid = ctid
         self._batches: set[int] = set()

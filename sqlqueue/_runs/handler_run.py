@@ -12,6 +12,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar
 
 from .._jobs.delivery import Delivery
 from .._jobs.findings import Fault
+from .._jobs.grace import Grace, cautious_grace
 from .._jobs.outcomes import Outcome
 from .._jobs.signature import Signature
 from .._jobs.throttles import Throttle
@@ -53,6 +54,8 @@ class Host(Protocol):
     """Where checkpoints and built-in middleware write."""
     watch: Any = None
     """The worker's `SnapshotWatch`, by which built-in middleware moves busy keys into the journal."""
+    grace: Grace = staticmethod(cautious_grace)
+    """For how long built-in middleware leaves a slot to a job whose lease has expired."""
     shard: str | None = None
     worker: str | None = None
     """The name of a real worker. The sessions of its jobs are marked with it."""

@@ -70,6 +70,8 @@ class HeldJob:
     """The last persisted progress."""
     is_start_written: bool = False
     is_recalled: bool = False
+    is_left_behind: bool = False
+    """Its worker has stopped without waiting for the handler."""
 
     # Written by the handler's run.
     report: RunReport = NO_REPORT
@@ -174,6 +176,10 @@ class HeldJob:
             self.lost = True
             self.lost_because = why
             log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why, job=self.delivery)
+
+    def leave_behind(self) -> None:
+        self.is_left_behind = True
+        self.mark_lost("its worker has stopped")
 
     def cancel(self) -> None:
         """

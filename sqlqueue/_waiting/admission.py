@@ -16,6 +16,7 @@ from .._database.schema import Tables
 from .._driver.wait import mark_abandoned, park, unpark
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .._jobs.throttles import Throttle
 from .gate import Gate, Key, keys_of
 from .gates import GATES
@@ -56,6 +57,7 @@ class Admission:
             has to leave out their jobs.
         watch: the worker's watch for old snapshots. Without it, keys that are in the journal return to their rows.
         pacer: the worker's alarms. Without it, no waiter of a throttle is woken.
+        grace: for how long expired leases and holds keep their slots and turns.
     """
 
     def __init__(
@@ -65,6 +67,8 @@ class Admission:
         locked: LockedKeys | None = None,
         watch: SnapshotWatch | None = None,
         pacer: Pacer | None = None,
+        *,
+        grace: Grace = cautious_grace,
     ) -> None:
         self.locked_keys: frozenset[Key] = frozenset() if locked is None else locked.keys
         """The keys that another transaction holds."""
@@ -73,6 +77,7 @@ class Admission:
         self._locked = locked
         self._watch = watch
         self._pacer = pacer
+        self._grace = grace
         self._gates: dict[str, Gate] = {}
         """The gates that the transaction has needed so far, by kind."""
         self._left: set[Key] = set()
@@ -83,7 +88,7 @@ class Admission:
 
     def _gate(self, kind: str) -> Gate:
         if kind not in self._gates:
-            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch, self._pacer)
+            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch, self._pacer, self._grace)
         return self._gates[kind]
 
     @property

@@ -15,6 +15,7 @@ from .._database import database_of
 from .._database.schema import Query, Tables
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .journal import Journal
 from .pacer import Pacer
 from .snapshots import SnapshotWatch
@@ -70,7 +71,12 @@ class Gate(ABC):
     kind: ClassVar[str]
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
         self.blocked: defaultdict[str | None, list[int]] = defaultdict(list)
         """The ids of the jobs to park, by the limit or the list that they wait for, or by None."""
@@ -79,6 +85,7 @@ class Gate(ABC):
         self._database = database_of(connection.dialect)
         self._watch = watch or SnapshotWatch()
         self._pacer = pacer
+        self._grace = grace
         self._journal = Journal(connection, tables, self.kind)
 
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from .._database.schema import Tables
 from .._driver.states import WAIT_PREFIX
 from .._jobs.delivery import Delivery
+from .._jobs.grace import Grace
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
 from .limit_rows import BEHIND, PREFIXES
@@ -40,14 +41,20 @@ WAIT_MARKS = (*PREFIXES, BEHIND, WAIT_PREFIX)
 
 
 def stalled_keys(
-    connection: sa.Connection, tables: Tables, watch: SnapshotWatch, pacer: Pacer, in_use: Sequence[bool]
+    connection: sa.Connection,
+    tables: Tables,
+    watch: SnapshotWatch,
+    pacer: Pacer,
+    in_use: Sequence[bool],
+    *,
+    grace: Grace,
 ) -> dict[Key, int]:
     """
     The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
     """
     used = [gate for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
-    gates = [gate(connection, tables, watch, pacer) for gate in used]
-    holds = current_holds(connection, tables) if gates else set()
+    gates = [gate(connection, tables, watch, pacer, grace) for gate in used]
+    holds = current_holds(connection, tables, grace) if gates else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
 
 

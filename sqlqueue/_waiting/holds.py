@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from .._database import Database, database_of, in_groups, now
 from .._database.controls import set_control
 from .._database.schema import Query, Tables, built_once
+from .._jobs.grace import Grace
 from .journal import OWNER
 
 __all__ = ["current_holds", "delete_expired_holds", "end_holds", "renew_holds", "start_hold"]
@@ -47,24 +48,24 @@ def end_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[
         connection.execute(database_of(connection.dialect).delete_by_key(tables.controls), {"ids": names})
 
 
-def current_holds(connection: sa.Connection, tables: Tables) -> set[tuple[int, str]]:
-    return {lease for lease, left in _seconds_left(connection, tables).items() if left > 0}
+def current_holds(connection: sa.Connection, tables: Tables, grace: Grace) -> set[tuple[int, str]]:
+    return {lease for lease, left in _seconds_left(connection, tables, grace).items() if left > 0}
 
 
-def delete_expired_holds(connection: sa.Connection, tables: Tables) -> None:
+def delete_expired_holds(connection: sa.Connection, tables: Tables, grace: Grace) -> None:
     """
     Delete the holds that have expired, except for the journal's fence, which a worker may be renewing at this moment.
     """
-    holds = _seconds_left(connection, tables)
+    holds = _seconds_left(connection, tables, grace)
     expired = [(id, token) for (id, token), left in holds.items() if left <= 0 and token != OWNER]
     end_holds(connection, tables, expired)
 
 
-def _seconds_left(connection: sa.Connection, tables: Tables) -> dict[tuple[int, str], float]:
+def _seconds_left(connection: sa.Connection, tables: Tables, grace: Grace) -> dict[tuple[int, str], float]:
     found = {}
     for row in connection.execute(_reading(tables)):
         _, id, token = row.name.split(":", 2)
-        found[int(id), token] = float(row.value) - (row.now - row.created_at).total_seconds()
+        found[int(id), token] = float(row.value) + grace() - (row.now - row.created_at).total_seconds()
     return found
 
 

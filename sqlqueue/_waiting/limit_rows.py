@@ -19,7 +19,7 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
-from .._driver.states import fence
+from .._driver.states import fence, outside_grace
 from .journal import lease_runs
 
 __all__ = [
@@ -80,15 +80,18 @@ def has_live_lease(connection: sa.Connection, tables: Tables, id: int, token: st
     return connection.execute(sa.select(jobs.id).where(*is_ours)).first() is not None
 
 
-def has_lease_ended(connection: sa.Connection, tables: Tables, id: int) -> bool:
+def has_lease_ended(connection: sa.Connection, tables: Tables, id: int, grace: int, *, lock: bool) -> bool:
     """
-    Whether a job's lease has expired.
+    Whether a job's lease has expired, at least `grace` seconds ago.
 
-    False if the row is locked: a renewal is about to commit, or a transactional handler holds it.
+    With `lock` it is False if the row is locked: a renewal is about to commit, or a transactional handler holds it.
     """
+    database = database_of(connection.dialect)
     jobs = tables.jobs.c
     query = sa.select(jobs.id).where(jobs.id == id, jobs.available_at <= now())
-    return connection.execute(database_of(connection.dialect).lock(query)).first() is not None
+    if grace:
+        query = query.where(sa.text(outside_grace(database, grace)))
+    return connection.execute(database.lock(query) if lock else query).first() is not None
 
 
 @built_once

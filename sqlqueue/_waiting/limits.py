@@ -20,6 +20,7 @@ from .._driver.states import PARKED, Reservation
 from .._jobs.backoff import MAX_DELAY
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .gate import LIMIT, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
@@ -58,9 +59,14 @@ class Limits(Gate):
     kind = LIMIT
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
-        super().__init__(connection, tables, watch, pacer)
+        super().__init__(connection, tables, watch, pacer, grace)
         self._usage: dict[str, _Usage] = {}
         self._obsolete: set[str] = set()
         """Rows to delete."""
@@ -96,7 +102,7 @@ class Limits(Gate):
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
         # The holds must be read after the jobs, because a hold explains why a job's row is missing.
-        holds = cache(partial(current_holds, self._connection, self._tables))
+        holds = cache(partial(current_holds, self._connection, self._tables, self._grace))
         # The slots are locked as well, because release 0.2 takes them without locking the limit.
         slots = list(read_slots(self._connection, self._tables, widths, lock=True))
         lock_rows = [self._usage[key].stored for key in widths]
@@ -107,7 +113,7 @@ class Limits(Gate):
             if row.job_id == FORWARDED:
                 slot = self._journal[row.key]
                 self._usage[key].forwarded.add(int(number))
-            if (slot.job_id, slot.owner) not in settled and self._is_held(slot, holds):
+            if (slot.job_id, slot.owner) not in settled and self._is_held(slot, holds, lock=True):
                 self._usage[key].holders[int(number)] = slot.job_id, slot.owner
             elif slot is row:
                 self._obsolete.add(slot.key)
@@ -121,12 +127,14 @@ class Limits(Gate):
         if entry is not None and usage.forwards:
             usage.floor = None if entry.owner is None else int(entry.owner)
 
-    def _is_held(self, slot: Any, holds: Callable[[], Set[tuple[int, str]]]) -> bool:
+    def _is_held(self, slot: Any, holds: Callable[[], Set[tuple[int, str]]], *, lock: bool) -> bool:
         if slot.has_expired or slot.job_id is None:
             return False
         if slot.lease_runs is None:
             return (slot.job_id, slot.owner) in holds()
-        return bool(slot.lease_runs) or not has_lease_ended(self._connection, self._tables, slot.job_id)
+        if slot.lease_runs:
+            return True
+        return not has_lease_ended(self._connection, self._tables, slot.job_id, self._grace(), lock=lock)
 
     def blocks(self, delivery: Delivery) -> bool:
         for limit in delivery.limits:
@@ -310,7 +318,7 @@ class Limits(Gate):
         held = Counter(
             slot.key.rpartition("/")[0]
             for slot in self._read_holders({key: row.size for key, row in limits.items()})
-            if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in holds)
+            if self._is_held(slot, lambda: holds, lock=False)
         )
         stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
         found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)

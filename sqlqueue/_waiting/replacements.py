@@ -17,6 +17,7 @@ from .._database.schema import FAR, Query, Tables, built_once
 from .._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .._jobs.steps import Kind
 from .gate import Blocker, Gate
 from .holds import current_holds
@@ -42,9 +43,14 @@ class Replacements(Gate):
     kind = REPLACED
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
-        super().__init__(connection, tables, watch, pacer)
+        super().__init__(connection, tables, watch, pacer, grace)
         self._lists = WaitingLists(connection, tables)
         self._keys: set[str] = set()
         self._active: set[str] = set()
@@ -62,7 +68,7 @@ class Replacements(Gate):
         self._lists.lock({PREFIX + key for key in left})
         active = self._read_active(left)
         if len(active) < len(left):  # read after the jobs, because a hold explains why a job's row is missing
-            active |= {str(id) for id, _ in current_holds(self._connection, self._tables)} & left
+            active |= {str(id) for id, _ in current_holds(self._connection, self._tables, self._grace)} & left
         self._active = (self._active - left) | active
 
     def blocks(self, delivery: Delivery) -> bool:

@@ -14,6 +14,7 @@ from .._database.schema import EARLIEST, Query, Tables
 from .._driver.states import Reservation
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .._jobs.throttles import BREAKER, Throttle
 from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS
@@ -48,9 +49,14 @@ class Throttles(Gate):
     kind = THROTTLE
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
-        super().__init__(connection, tables, watch, pacer)
+        super().__init__(connection, tables, watch, pacer, grace)
         self.alarms: dict[str, Alarm] = {}
         """The alarms to set after the commit."""
         self.ended_alarms: list[Alarm] = []

@@ -38,6 +38,7 @@ from .._database.schema import Query, Tables, built_once
 from .._driver.states import Reservation, has_lease, is_parked, waits_for
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
+from .._jobs.grace import Grace, cautious_grace
 from .gate import TURN, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
@@ -90,9 +91,14 @@ class Turns(Gate):
     kind = TURN
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None, pacer: Pacer | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        watch: SnapshotWatch | None = None,
+        pacer: Pacer | None = None,
+        grace: Grace = cautious_grace,
     ) -> None:
-        super().__init__(connection, tables, watch, pacer)
+        super().__init__(connection, tables, watch, pacer, grace)
         self._turns: dict[str, _Turn] = {}
         self._present: dict[int, str] = {}
         """The keys of claimed and retried jobs, by id. Such an id may lie below the floor."""
@@ -156,7 +162,7 @@ class Turns(Gate):
             states = list(self._read(keys))
             # The holds must be read after the jobs, because a hold explains why a job's row is missing.
             holders = {abs(self._turns[state.key].holder) for state in states} - ended - {NOBODY}
-            holds = {id for id, _ in current_holds(self._connection, self._tables)} if holders else set()
+            holds = {id for id, _ in current_holds(self._connection, self._tables, self._grace)} if holders else set()
             for state in states:
                 turn = self._turns[state.key]
                 holder = abs(turn.holder)

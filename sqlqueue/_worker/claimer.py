@@ -33,6 +33,7 @@ from .policy.claiming import (
     WaitToClaim,
     WakeOthers,
 )
+from .policy.grace import OutageGrace
 from .pulse import Pulse
 from .settings import Environment, Settings
 from .settler import Settler
@@ -58,6 +59,7 @@ class Claimer:
     _slots: Slots
     _settler: Settler
     _outages: OutageMonitor
+    _grace: OutageGrace
     _listener: ChangeListener
     _pulse: Pulse
     _finish: Callable[[str], object]
@@ -147,7 +149,7 @@ class Claimer:
             claim.free, claim.prefetch, best_effort=True, is_poll=claim.is_poll, max_jobs=load.jobs_left
         )
         try:
-            with self._outages.asking("claim"):
+            with self._outages.asking("claim"), self._grace.watching(ends_outage=True):
                 lane = listener.take_announced()
                 deliveries, was_announced = self._lease(request, claim, lane)
             if not deliveries and settings.stop_when_empty and self._is_empty():

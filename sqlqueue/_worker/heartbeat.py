@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from .._admin.worker_descriptions import delete_description, describe_worker, store_description
-from .._admin.workers import deregister_worker, register_worker, report_trouble, write_heartbeat
+from .._admin.workers import deregister_worker, has_other_workers, register_worker, report_trouble, write_heartbeat
 from .._database.connections.watching import abandoned_marks
 from .._database.queue_database import QueueDatabase
 from .._jobs.registry import Registry
@@ -36,6 +36,8 @@ class Heartbeat:
     _in_flight: InFlight
     _listener: ChangeListener
     _outages: OutageMonitor
+    is_alone: bool = False
+    """No other worker had a row when this one registered."""
     _has_reported: bool = False
     _description: str | None = None
 
@@ -44,6 +46,8 @@ class Heartbeat:
         tables = self._database.tables
         abandoned_marks.discard((settings.name, self._database.shard))
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
+        find_others = partial(has_other_workers, tables=tables, name=settings.name)
+        self.is_alone = not self._database.read(find_others, autocommit=True)
         self._describe()
 
     def deregister(self) -> None:

@@ -17,6 +17,7 @@ from .._telemetry.logs import log
 from .in_flight import InFlight
 from .outages import OutageMonitor
 from .policy import leases
+from .policy.grace import OutageGrace
 
 __all__ = ["LeaseRenewer"]
 
@@ -32,6 +33,7 @@ class LeaseRenewer:
     _database: QueueDatabase
     _in_flight: InFlight
     _outages: OutageMonitor
+    _grace: OutageGrace
 
     def step(self, now: float) -> float:
         """
@@ -85,7 +87,7 @@ class LeaseRenewer:
             asked = self._clock()
             notes = Notes(progress, started, self._clock)
             leads = {id: held.delivery.lead for id, held in group.items() if held.delivery.lead is not None}
-            with self._outages.asking("renew"):
+            with self._outages.asking("renew"), self._grace.watching(ends_outage=True):
                 renewed, lost = renew_leases(self._database, [held.lease for held in part], self._lease, notes, leads)
             for id in renewed:
                 group[id].confirm(asked)

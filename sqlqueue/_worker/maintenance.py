@@ -15,6 +15,7 @@ from .._admin.workers import HEARTBEAT_SECONDS
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
+from .._jobs.grace import Grace
 from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.holds import delete_expired_holds
@@ -43,13 +44,14 @@ class Maintenance:
     _in_flight: InFlight
     _pulse: Pulse
     _clock: Callable[[], float]
+    _grace: Grace
     _expired_since: datetime = LONGEST_AGO
 
     def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
         database = self._database
         sweeps = [
             Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
-            Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds)),
+            Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds, self._grace)),
             Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
             Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
             Task("old steps and signals", CLEAN_EVERY, _in_steps(StepSweeps(database).run)),

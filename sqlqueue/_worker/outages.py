@@ -47,6 +47,7 @@ class OutageMonitor:
         """The worker or a job could not connect. The listener resets it."""
         self._failing_since: float | None = None
         self._answered = self._clock()
+        self._has_had_answer = False
         self._asking: dict[object, tuple[Duty, float]] = {}
         self._failures: dict[Duty, _Failure] = {}
         self._logged: dict[ErrorKind, float] = {}
@@ -72,6 +73,7 @@ class OutageMonitor:
             del self._asking[caller]
         self._failures.pop(duty, None)
         self._answered = self._clock()
+        self._has_had_answer = True
         self._failing_since = None
         if self.patience < math.inf:
             self.patience = LONGEST_OUTAGE
@@ -135,7 +137,8 @@ class OutageMonitor:
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
         since = self._failing_since = now if self._failing_since is None else self._failing_since
         if self.patience < math.inf:
-            if not kind.is_transient:
+            # A proxy may report an outage with a code of its own. Stopping at once would drop the outcomes of jobs.
+            if not (kind.is_transient or (kind is ErrorKind.OTHER and self._has_had_answer)):
                 raise verdict from error
             if now - since >= self.patience:
                 waited = duration_text(self.patience)

@@ -37,6 +37,8 @@ from .outages import LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import REACHED_MAX_JOBS
+from .policy.grace import OutageGrace
+from .policy.refusals import Refusals
 from .pulse import Pulse
 from .repairer import REPAIR_EVERY, Repairer
 from .series import OpenSeries
@@ -93,15 +95,17 @@ class Services:
         self.stopping = threading.Event()
         self.in_flight = in_flight = InFlight()
         self.outages = outages = OutageMonitor(patience, clock)
-        self.consumer = consumer = Consumer(database, registry, listeners, clock)
+        self._grace = grace = OutageGrace(settings.lease, clock)
+        self.consumer = consumer = Consumer(database, registry, listeners, clock, grace.seconds)
         self.ended = ended = EndedJobs(environment.new_wakeup())
         self.listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
         self.pulse = pulse = Pulse(settings, clock, database, parts.schedules)
         self.reporter = reporter = OutcomeReporter(settings.name, listeners, in_flight)
 
-        self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
+        self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages, grace)
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
+        host.grace = grace.seconds
         declared = partial(declared_throttles, registry)
         queues = QueueOrder(settings.queues, settings.weights)
         consumer.pacer.viewpoint = Viewpoint(host.worker, queues, declared, wakeup.set)
@@ -111,11 +115,23 @@ class Services:
         )
         series = OpenSeries(clock, in_flight)
         self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
+        refusals = Refusals(settings.lease, grace.seconds)
         self.settler = settler = Settler(
-            settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup
+            settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, refusals, ended, wakeup
         )
         self.claimer = Claimer(
-            settings, environment, database, consumer, intake, slots, settler, outages, listener, pulse, self._finish
+            settings,
+            environment,
+            database,
+            consumer,
+            intake,
+            slots,
+            settler,
+            outages,
+            grace,
+            listener,
+            pulse,
+            self._finish,
         )
 
         restart = restart or partial(self.stop, "restart")
@@ -124,19 +140,25 @@ class Services:
             database, pulse, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(database, in_flight, pulse, clock)
+        self.chores = Maintenance(database, in_flight, pulse, clock, grace.seconds)
         self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
-        # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can
-        # wait for a lock.
-        self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
-        self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
-        self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
         repairer = Repairer(consumer.repairs, pulse, clock, wakeup.set)
         held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
-        self.vanished = VanishedWorkers(settings.name, database, clock, held_up)
+        self.vanished = VanishedWorkers(settings.name, database, clock, held_up, grace.seconds)
+        self._make_loops(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
+
+    def _make_loops(self, environment: Environment, chores: list[Task]) -> None:
+        """
+        There are four loops: a pause must take effect within two seconds, and a schedule and a heartbeat on time.
+        Maintenance can wait for a lock.
+        """
+        # An idle worker seldom claims, and its heartbeat may be the only write that meets an outage.
+        watched = self._grace.watching(ends_outage=False)
+        self.steering = Periodic(environment, [Task("steering", STEER_EVERY, watched(self.controls.run))])
+        self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
+        self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, watched(self._row.beat))])
         # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
-        lost_claims = Task("lost claims", REPAIR_EVERY, consumer.writer.return_lost_claims)
-        chores = self.chores.tasks(repairer, self.vanished, parts.keep_failed)
+        lost_claims = Task("lost claims", REPAIR_EVERY, self.consumer.writer.return_lost_claims)
         self.maintenance = Periodic(environment, [*chores, lost_claims])
 
     @property
@@ -167,7 +189,12 @@ class Services:
         return pause + self._random() * SCHEDULE_JITTER
 
     def register(self) -> None:
+        """
+        Write the worker's row, and give the other workers a grace unless this one is only there to empty its queues.
+        """
         self.heartbeat.attempt("register", self._row.register)
+        if not (self._settings.stop_when_empty or self._row.is_alone):
+            self._grace.assume_outage()
 
     @contextlib.contextmanager
     def claiming(self) -> Iterator[None]:
@@ -217,7 +244,7 @@ class Services:
         repeated = [held for held in jobs if held.delivery.name not in once]
         log.warning("%s: handing back %d running jobs, due again in %g s", why, len(repeated), HAND_BACK_DELAY)
         for held in repeated:
-            held.mark_lost("its worker has stopped")
+            held.leave_behind()
             if self.in_flight.end(held, Outcome(Status.RELEASED, HAND_BACK_DELAY)):
                 self.ended.put(held)
                 held.interrupt()  # now, as its transaction may hold a lock that the settlement needs

@@ -22,6 +22,7 @@ from .in_flight import InFlight
 from .intake import Intake
 from .outages import OutageMonitor
 from .outcome_reporter import OutcomeReporter
+from .policy.refusals import Refusals
 from .policy.settling import Fold, Settle, Settled, SettlePolicy, WaitToSettle, may_hand_over
 from .series import OpenSeries
 from .settings import Emit
@@ -45,6 +46,7 @@ class Settler:
     _series: OpenSeries
     _reporter: OutcomeReporter
     _outages: OutageMonitor
+    _refusals: Refusals
     _ended: EndedJobs
     _claim_wakeup: Wakeup
 
@@ -112,7 +114,7 @@ class Settler:
         held = len(self._in_flight) - len(self._again) - following
         match self._policy.decide(now, ended=len(self._ended), held=held, is_closing=self._is_closing):
             case Settle(count):
-                self._settle_next(count)
+                self._settle_next(now, count)
             case Fold():
                 self._consumer.repairs.follow_up(FollowUp(self._batches))
                 self._batches = set()
@@ -151,11 +153,12 @@ class Settler:
             with suppress(*DATABASE_ERRORS):
                 self._consumer.writer.return_lost_claims()
 
-    def _settle_next(self, count: int) -> None:
-        group = self._again + self._ended.first(count)
+    def _settle_next(self, now: float, count: int) -> None:
+        resting = self._refusals.resting(now, self._again)
+        group = [held for held in self._again if held not in resting] + self._ended.first(count)
         self._has_freed_jobs = False
         self._settled = Settled()
-        self._again = self._settle(group)
+        self._again = [held for held in self._again if held in resting] + self._settle(group)
         self._ended.drop(count)
         self._policy.observe(self._clock(), self._settled._replace(blocked=len(self._again)))
         if self._has_freed_jobs:
@@ -186,6 +189,10 @@ class Settler:
                 return group
             if len(group) > 1:  # one outcome cannot be written, so settle each alone
                 return [again for held in group for again in self._settle([held])]
+            is_unknown = kind_of(error) is ErrorKind.OTHER
+            if is_unknown and not self._is_closing and self._refusals.note(self._clock(), group[0]):
+                self._outages.failed(error)
+                return group
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         for held in keyed:
             if held.delivery.id not in results.blocked:

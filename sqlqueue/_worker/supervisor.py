@@ -309,7 +309,7 @@ class Supervisor:
             last_try.join(max(until - time.monotonic(), LAST_SETTLE_SECONDS))
         for held in services.in_flight.all():
             log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
-            held.mark_lost("its worker has stopped")
+            held.leave_behind()
         services.host.close()
         for thread in (self._renewing, *self._periodic, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started

@@ -21,6 +21,7 @@ from .._database.dialects.lock_waits import lock_waits
 from .._database.dialects.server_sessions import ServerSession, end_session, sessions_of
 from .._database.heartbeats import overdue_workers
 from .._database.queue_database import QueueDatabase
+from .._jobs.grace import Grace
 from .._telemetry.logs import log
 from .held_up_work import HeldUpWork
 from .outages import UNHEALTHY_AFTER
@@ -73,6 +74,7 @@ class VanishedWorkers:
     _database: QueueDatabase
     _clock: Callable[[], float]
     _work: HeldUpWork
+    _grace: Grace
     session_silence: float = 20.0
     """Seconds. A session that is being used does not belong to a host that has vanished."""
     _seen: dict[tuple[str, datetime], float] = field(default_factory=dict)
@@ -95,7 +97,8 @@ class VanishedWorkers:
         seen = {beat: now if was_slow else before.get(beat, now) for beat in overdue}
         known = self._suspects
         self._suspects = {beat: known.get(beat) or _Suspect(beat[0], self._work.lock_timeouts) for beat in overdue}
-        for beat, age in overdue.items():
+        for beat, silent_for in overdue.items():
+            age = silent_for - self._grace()
             suspect = self._suspects[beat]
             is_confirmed = now - seen[beat] >= WATCHED_FOR
             has_vanished = age >= DEAD_AFTER or (age >= UNHEALTHY_AFTER and is_confirmed)

@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 
 from .._jobs.backoff import MAX_DELAY, seconds
 from .._jobs.context import JobContext
@@ -52,10 +53,9 @@ class ConcurrencyLimit(SharedState):
         limit = None if held and self.of_job else self.limit_of(context)
         if limit is not None and limit.key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
+            limits = partial(Limits, watch=job.host.watch, grace=job.host.grace)
             with released_in_trouble("its slot could not be acquired", context):
-                has_slot = store.write(
-                    lambda connection, tables: Limits(connection, tables, job.host.watch).acquire(delivery, limit)
-                )
+                has_slot = store.write(lambda connection, tables: limits(connection, tables).acquire(delivery, limit))
             if not has_slot:
                 job.held.note(blocked_by=limit)
                 raise Release(jittered(self.release_after or 0))

@@ -22,6 +22,7 @@ from ..._database import by_ready_index, database_of, now
 from ..._database.schema import EARLIEST, Query, Tables, built_once, in_utc
 from ..._driver.claim import ClaimedRow
 from ..._driver.claim_filter import ClaimFilter, key_range
+from ..._driver.states import outside_grace
 from ..._jobs.stored_keys import fair_prefix
 from ..budget import FULL_SCAN, REGULAR, Budget
 from ..lanes import Lane
@@ -156,7 +157,7 @@ class FairLane:
                 break
             turns = share_out(wanted.limit - len(ids), _contenders(keys, load))
             shares = Counter(turns)
-            locked = self._lock(connection, shares, screening.skip)
+            locked = self._lock(connection, shares, screening.skip, screening.grace)
             by_id = replace(wanted, limit=len(locked), after=None, ids=list(locked), only_due=True)
             step = SearchStep(lane, by_id)
             if locked:
@@ -174,19 +175,23 @@ class FairLane:
             ids += [lines[key].popleft().id for key in turns if lines[key]]
         return ids
 
-    def _lock(self, connection: sa.Connection, wanted: Counter[str], skip: Sequence[int]) -> dict[int, str]:
+    def _lock(self, connection: sa.Connection, wanted: Counter[str], skip: Sequence[int], grace: int) -> dict[int, str]:
         """
         Lock the first jobs of these keys. Returns their keys by id.
+
+        Jobs within the `grace` are not even locked, because their workers' renewals would skip them.
         """
         database = database_of(connection.dialect)
+        condition = outside_grace(database, grace) if grace else "TRUE"
         locked: dict[int, str] = {}
         shares = [(key, self._keys.get(key, START)[0], count) for key, count in wanted.items() if key != self._keyless]
         if shares:
             lane = (self._queue, self._priority)
-            locked.update(database.lock_fair_shares(connection, self._tables, lane, shares, skip))
+            locked.update(database.lock_fair_shares(connection, self._tables, lane, shares, skip, condition=condition))
         if count := wanted[self._keyless]:
             values = self._keyless_values(self._keys.get(self._keyless, START), count, skip)
-            ids = connection.scalars(_keyless(self._tables, database.locks_rows), values)
+            query = _keyless(self._tables, database.locks_rows)
+            ids = connection.scalars(query.where(sa.text(condition)) if grace else query, values)
             locked.update(dict.fromkeys(ids, self._keyless))
         return locked
 

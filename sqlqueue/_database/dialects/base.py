@@ -500,6 +500,12 @@ class Database(ABC):
         """
 
     @abstractmethod
+    def seconds_ago(self, seconds: int) -> str:
+        """
+        The SQL for the time so many seconds before the statement.
+        """
+
+    @abstractmethod
     def lock_fair_shares(
         self,
         connection: sa.Connection,
@@ -507,9 +513,13 @@ class Database(ABC):
         lane: tuple[str, int],
         shares: Sequence[FairShare],
         skip: Sequence[int],
+        *,
+        condition: str,
     ) -> Sequence[Any]:
         """
-        Lock the first due jobs of each key, passing over locked ones. Returns their ids and keys.
+        Lock the first due jobs of each key that meet the SQL `condition`, passing over locked ones.
+
+        Returns their ids and keys.
         """
 
     @abstractmethod

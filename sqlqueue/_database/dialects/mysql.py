@@ -245,6 +245,9 @@ class MySQL(Database):
             GROUP BY fair_key ORDER BY fair_key LIMIT :limit"""
         return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
 
+    def seconds_ago(self, seconds: int) -> str:
+        return f"UTC_TIMESTAMP(6) - INTERVAL {seconds} SECOND"
+
     def lock_fair_shares(
         self,
         connection: sa.Connection,
@@ -252,12 +255,14 @@ class MySQL(Database):
         lane: tuple[str, int],
         shares: Sequence[FairShare],
         skip: Sequence[int],
+        *,
+        condition: str,
     ) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
         branch = (
             f"(SELECT id, %s FROM {jobs} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
             f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
-            " ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
+            f" AND {condition} ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
         )
         values: list[Any] = []
         for key, first, count in shares:

@@ -336,6 +336,9 @@ class PostgreSQL(Database):
         values = {"after": after, "before": before, "limit": limit}
         return connection.execute(text(statement, "fair_key", "first"), values).all()
 
+    def seconds_ago(self, seconds: int) -> str:
+        return f"statement_timestamp() - interval '{seconds} seconds'"
+
     def lock_fair_shares(
         self,
         connection: sa.Connection,
@@ -343,6 +346,8 @@ class PostgreSQL(Database):
         lane: tuple[str, int],
         shares: Sequence[FairShare],
         skip: Sequence[int],
+        *,
+        condition: str,
     ) -> Sequence[Any]:
         statement = f"""
             SELECT due.id, share.key
@@ -351,7 +356,7 @@ class PostgreSQL(Database):
                 SELECT id FROM {table_name(connection, tables.jobs)}
                 WHERE fair_key = share.key AND available_at BETWEEN share.first AND statement_timestamp()
                     AND COALESCE(queue, '') = :queue AND priority + 0 = :priority
-                    AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[]))
+                    AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[])) AND {condition}
                 ORDER BY available_at, id LIMIT share.count FOR UPDATE SKIP LOCKED
             ) AS due"""
         listed = json.dumps([{"key": key, "first": first.isoformat(), "count": count} for key, first, count in shares])

@@ -170,6 +170,9 @@ class SQLite(Database):
             SELECT fair_key, first FROM hop WHERE first IS NOT NULL"""
         return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
 
+    def seconds_ago(self, seconds: int) -> str:
+        return later(str(-seconds * 1_000_000))
+
     def lock_fair_shares(
         self,
         connection: sa.Connection,
@@ -177,11 +180,13 @@ class SQLite(Database):
         lane: tuple[str, int],
         shares: Sequence[FairShare],
         skip: Sequence[int],
+        *,
+        condition: str,
     ) -> Sequence[Any]:
         branch = (
             f"SELECT * FROM (SELECT id, fair_key FROM {table_name(connection, tables.jobs)} WHERE fair_key = ?"
             f" AND available_at BETWEEN ? AND {NOW} AND +queue = ? AND +priority = ?{not_among(skip)}"
-            " ORDER BY available_at, id LIMIT ?)"
+            f" AND {condition} ORDER BY available_at, id LIMIT ?)"
         )
         rows: list[Any] = []
         for group in in_groups(shares, 20):  # few different statements, which stay prepared

@@ -15,7 +15,7 @@ from typing import NoReturn, TypeVar
 
 import sqlalchemy as sa
 
-from ..._database import DATABASE_ERRORS, database_of, is_temporary
+from ..._database import DATABASE_ERRORS, ErrorKind, database_of, is_temporary, kind_of
 from ..._database.errors import is_busy_database
 from ..._database.schema import Tables
 from ..._database.versions import require_v4
@@ -163,7 +163,7 @@ class StepHistory:
         """
         Store how a call of a step's function has ended.
 
-        The next run would repeat the call, so this outlasts an outage for as long as the lease does.
+        The next run would repeat the call, so this outlasts an outage for as long as the worker does.
         """
         if self._run.host.store is not None:
             with self._halting():
@@ -206,8 +206,14 @@ class StepHistory:
         fail_job(self._run, StepFailed(f"the step {name!r} {problem}"))
 
     def _record_patiently(self, step: Step) -> None:
-        run = self._run
-        give_up_at = time.monotonic() + run.delivery.lease_seconds
+        """
+        Try for the length of a lease, which starts over for as long as the worker seems to be cut off too.
+
+        The record itself may cause the error, as one does that is too large for the server.
+        """
+        held = self._run.held
+        lease = held.delivery.lease_seconds
+        give_up_at = time.monotonic() + lease
         may_exist = (step.kind, step.name) in self.stored
         while True:
             began = time.monotonic()
@@ -216,11 +222,21 @@ class StepHistory:
                 return
             except DATABASE_ERRORS as error:
                 now = time.monotonic()
-                has_time = min(run.held.lease_left, give_up_at - now) > now - began + RECORD_PAUSE
-                if not (has_time and is_temporary(error) and run.host.test_connection is None):
+                took = now - began
+                if is_busy_database(error) or self._run.host.worker is None:
+                    # The handler's own lock on SQLite also stops renewals, and the testing kit renews nothing.
+                    give_up_at = min(give_up_at, now + held.lease_left - took - RECORD_PAUSE)
+                elif held.lease_left < lease / 2 or took > lease / 2:
+                    give_up_at = now + lease
+                if now >= give_up_at or held.is_left_behind or not self._may_be_outage(error):
                     self._give_up(step, error)
             may_exist = True
             time.sleep(RECORD_PAUSE)
+
+    def _may_be_outage(self, error: Exception) -> bool:
+        host = self._run.host
+        may_be_of_proxy = kind_of(error) is ErrorKind.OTHER and host.worker is not None
+        return may_be_of_proxy or (is_temporary(error) and host.test_connection is None)
 
     def _give_up(self, step: Step, error: Exception) -> NoReturn:
         if not is_busy_database(error):

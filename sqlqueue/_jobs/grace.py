@@ -1,0 +1,32 @@
+"""
+For how long an expired lease or hold still counts, because an outage may have kept its worker from renewing it.
+
+A worker decides that in `_worker/policy/grace.py`. These are the answers for everybody else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+__all__ = ["UNSEEN_OUTAGE", "Grace", "cautious_grace", "no_grace"]
+
+Grace: TypeAlias = Callable[[], int]
+"""Returns the seconds. Call it after the statement that has found the lease expired, as that may have hung."""
+
+UNSEEN_OUTAGE = 300
+"""The grace of a process that has not been watching the database. `sqlqueue work` survives no longer outage."""
+
+
+def no_grace() -> int:
+    """
+    For `queue.claim()`, which has to get the jobs of a dead worker at its first call.
+    """
+    return 0
+
+
+def cautious_grace() -> int:
+    """
+    For operators' commands and child processes. They leave expired slots and turns to the repairs of workers.
+    """
+    return UNSEEN_OUTAGE
