@@ -4,6 +4,7 @@ Turns a library's tasks into jobs, and its messages into rows.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -15,6 +16,7 @@ from typing import Any, TypeVar, cast
 from .._arguments.serialization import from_json, to_json
 from .._arguments.task_payloads import StoredTask, task_entry, write_task
 from .._database import DATABASE_ERRORS, database_of, kind_of
+from .._execution.patience import Patience
 from .._jobs.context import current_run
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.job import BoundJob, Pushed
@@ -220,26 +222,29 @@ class Bridge:
 
 def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
     """
-    Try again for so many seconds, and inside a run for at least the length of a lease.
+    Try again for so many seconds, and inside a run for at least as long as its `Patience` lasts.
 
-    A short outage must not break the chain of a task that is done.
+    An outage must not break the chain of a task that is done.
     """
     run = current_run()
-    until = time.monotonic() + max(seconds, 0.0 if run is None else run.delivery.lease_seconds)
+    patience = None if run is None else Patience(run)
+    until = time.monotonic() + seconds
     task = current_task()
-    if task is not None and not task.has_returned:
-        until = min(until, task.soft_deadline)
+    deadline = math.inf if task is None or task.has_returned else task.soft_deadline
     while True:
         try:
             return call()
         except (*DATABASE_ERRORS, LockTimeout) as error:
-            is_transient = (
-                error.__cause__ is not None if isinstance(error, LockTimeout) else kind_of(error).is_transient
-            )
-            left = until - time.monotonic()
-            if not is_transient or left <= 0:
+            cause = error.__cause__ if isinstance(error, LockTimeout) else error
+            if not isinstance(cause, Exception):
                 raise
-            time.sleep(min(RETRY_DELAY, left))
+            now = time.monotonic()
+            left = until - now if kind_of(cause).is_transient else 0.0
+            if patience is not None:
+                left = max(left, patience.seconds_left(cause))
+            if left <= 0 or now >= deadline:
+                raise
+            time.sleep(min(RETRY_DELAY, left, deadline - now))
 
 
 def _check_server_limit(job: BoundJob, run: TaskRun) -> None:

@@ -76,6 +76,7 @@ def pymysql_error(number: int) -> DBAPIError:
         (ErrorKind.DUPLICATE, [1062]),
         (ErrorKind.UNAVAILABLE, [1036, 1637, 1874, 3100, 3781, 3782, 3783, 3796, 3797, 3798, 3799, 3989, 4094, 6141, 6142, 6143]),
         (ErrorKind.LOST, [1154, 1156, 1181, 3169, 4081, 4082]),
+        (ErrorKind.LOST, [9001, 9002, 9501]),
         (ErrorKind.REFUSED, [1820, 1862, 2026, 3118, 3159, 3955, 4150, 4151]),
         (ErrorKind.UNSUPPORTED, [1064, 1235, 1665, 3098]),
         (ErrorKind.OTHER, [1366, 1406, 1364]),

@@ -18,7 +18,8 @@ from celery.exceptions import ChordError, NotRegistered, TaskRevokedError, Worke
 from sqlqueue import Discard, Fixed, OptionError, Queue, current_job
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import tables_of
-from tests.support.workers import Gate, eventually, jobs, working
+from tests.support.rows import listening
+from tests.support.workers import Gate, eventually, jobs, work_off_in_threads, working
 
 
 @pytest.fixture
@@ -169,6 +170,19 @@ class TestOnAnyDatabase:
         finally:
             sa.event.remove(sa.Engine, "before_cursor_execute", refuse)
         assert (outages, result.get(timeout=1)) == ([], 2)
+
+    def test_a_next_link_outlasts_an_outage_of_two_leases(self, shop, app, queue):
+        began = []
+
+        def refuse(connection, cursor, statement, *rest):
+            if began and time.monotonic() < began[0] + 2.5:
+                raise sa.exc.OperationalError(statement, {}, OSError(), connection_invalidated=True)
+
+        first = app.task(name="first")(lambda: began.append(time.monotonic()))
+        chain(first.s(), shop.note.s(2)).delay()
+        with listening(sa.Engine, "before_cursor_execute", refuse):
+            work_off_in_threads(queue, lease=1)
+        assert (len(began), shop.ran, queue.failed.count()) == (1, [2], 0)
 
     def test_an_unknown_task_fails_in_the_backend_too(self, app, queue):
         queue.route("unknown", backoff=Fixed(0))

@@ -15,7 +15,7 @@ from typing import NoReturn, TypeVar
 
 import sqlalchemy as sa
 
-from ..._database import DATABASE_ERRORS, ErrorKind, database_of, is_temporary, kind_of
+from ..._database import DATABASE_ERRORS, database_of, is_temporary
 from ..._database.errors import is_busy_database
 from ..._database.schema import Tables
 from ..._database.versions import require_v4
@@ -42,6 +42,7 @@ from ..._steps.records import (
 )
 from ..._steps.signals import KeyIsLocked
 from ...errors import StaleDelivery, StepError
+from ..patience import Patience
 from ..run_writes import halt_as_stale, update_own_row, write_when_connected
 from .recorder import Recorded, recorder_of
 
@@ -206,14 +207,8 @@ class StepHistory:
         fail_job(self._run, StepFailed(f"the step {name!r} {problem}"))
 
     def _record_patiently(self, step: Step) -> None:
-        """
-        Try for the length of a lease, which starts over for as long as the worker seems to be cut off too.
-
-        The record itself may cause the error, as one does that is too large for the server.
-        """
-        held = self._run.held
-        lease = held.delivery.lease_seconds
-        give_up_at = time.monotonic() + lease
+        run = self._run
+        patience = Patience(run)
         may_exist = (step.kind, step.name) in self.stored
         while True:
             began = time.monotonic()
@@ -221,22 +216,13 @@ class StepHistory:
                 self._record_once(step, may_exist=may_exist)
                 return
             except DATABASE_ERRORS as error:
-                now = time.monotonic()
-                took = now - began
-                if is_busy_database(error) or self._run.host.worker is None:
-                    # The handler's own lock on SQLite also stops renewals, and the testing kit renews nothing.
-                    give_up_at = min(give_up_at, now + held.lease_left - took - RECORD_PAUSE)
-                elif held.lease_left < lease / 2 or took > lease / 2:
-                    give_up_at = now + lease
-                if now >= give_up_at or held.is_left_behind or not self._may_be_outage(error):
+                left = patience.seconds_left(error)
+                if is_busy_database(error):  # the lock may be the handler's own, so end the run within its lease
+                    left = min(left, run.held.lease_left) - (time.monotonic() - began)
+                if left <= RECORD_PAUSE or run.host.test_connection is not None:
                     self._give_up(step, error)
             may_exist = True
             time.sleep(RECORD_PAUSE)
-
-    def _may_be_outage(self, error: Exception) -> bool:
-        host = self._run.host
-        may_be_of_proxy = kind_of(error) is ErrorKind.OTHER and host.worker is not None
-        return may_be_of_proxy or (is_temporary(error) and host.test_connection is None)
 
     def _give_up(self, step: Step, error: Exception) -> NoReturn:
         if not is_busy_database(error):

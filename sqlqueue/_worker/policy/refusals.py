@@ -6,7 +6,8 @@ The outcome itself may be the cause, as with a trigger. But a proxy may also rep
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+import math
+from collections.abc import Hashable, Sequence
 
 from ..._jobs.grace import Grace
 
@@ -17,28 +18,28 @@ RETRY_PAUSE = 1.0  # seconds. Each try makes its whole group fail, whose jobs ar
 
 class Refusals:
     """
-    The jobs whose outcomes were refused. Each is given up after one lease without another sign of an outage.
+    The jobs whose outcomes were refused. Each is tried for about a lease, counted from the last sign of an outage.
     """
 
     def __init__(self, lease: float, grace: Grace) -> None:
-        self._lease = lease
+        self._retries = math.ceil(lease / RETRY_PAUSE)
         self._grace = grace
-        self._give_up_at: dict[Hashable, float] = {}
-        self._retry_at = 0.0
+        self._counts: dict[Hashable, int] = {}
+        self._retry_at = -math.inf
 
     def note(self, now: float, job: Hashable) -> bool:
         """
         Note a refusal. Returns whether to try again.
         """
-        if job not in self._give_up_at or self._grace():
-            self._give_up_at[job] = now + self._lease
+        self._counts[job] = 0 if self._grace() else self._counts.get(job, 0) + 1
         if now >= self._retry_at:
             self._retry_at = now + RETRY_PAUSE
-        return now < self._give_up_at[job]
+        return self._counts[job] <= self._retries
 
-    def resting(self, now: float, unsettled: Iterable[Hashable]) -> set[Hashable]:
+    def resting(self, now: float, unsettled: Sequence[Hashable]) -> set[Hashable]:
         """
         Those of the unsettled jobs whose next try is not due. Forgets all that are settled.
         """
-        self._give_up_at = {job: self._give_up_at[job] for job in unsettled if job in self._give_up_at}
-        return set(self._give_up_at) if now < self._retry_at else set()
+        if self._counts:
+            self._counts = {job: self._counts[job] for job in unsettled if job in self._counts}
+        return set(self._counts) if now < self._retry_at else set()
