@@ -93,6 +93,8 @@ def _check_free_slots(world: World, worker: Worker) -> None:
             since = job.row.available_at
         elif lease is not None and not lease.worker.is_healthy(lease.claimed_at - TWO_SECONDS):
             continue
+        if job.row.reserved_until is not None and job.row.reserved_until < now:
+            since = max(since, worker.grace_ends)
         if (is_quarantined and (job.is_abandoned or lease is not None)) or any(run.job is job for run in worker.runs()):
             continue
         waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))
@@ -107,10 +109,12 @@ def _check_parked(world: World) -> None:
     gated = [job for job in history.queued.values() if job.row.is_parked or job.gates]
     on_way = {gate for job in gated if not job.row.is_parked for gate in job.gates}
     on_way |= {gate for lease in history.cancelled if lease.may_go_on(now) for gate in lease.job.gates}
+    in_grace = any(now < worker.grace_ends for worker in world.serving())
+    on_way |= {gate for lease in history.cancelled if in_grace and lease.worker.has_had_trouble for gate in lease.job.gates}
     # The hold of a series lasts until its worker says that it has ended, or as long as a lease.
     for leases in history.handovers:
         worker, renewed = leases[0].worker, max(lease.until for lease in leases)
-        if now < renewed + worker.lease / 3 and not (worker.is_alive and worker.is_healthy(leases[0].claimed_at)):
+        if (in_grace or now < renewed + worker.lease / 3) and not (worker.is_alive and worker.is_healthy(leases[0].claimed_at)):
             on_way |= {gate for lease in leases for gate in lease.job.gates}
     for _ in range(2 * len(LIMITS)):  # a job that waits for a limit may have the turn of its key
         on_way |= {gate for job in gated if on_way & job.gates.keys() for gate in job.gates}

@@ -428,6 +428,8 @@ class Commit:
             ending = lease.runs[-1].ending or "running" if lease.runs else "not started"
             assert self.process is not worker, f"W2 C3 C9 A1 {job} is {ending} on attempt {lease.attempt}, and is settled as: {how}"
             raise AssertionError(f"C1 C7 {self.process} ends {lease}: {how}")
+        is_unknown = lease.is_announced and not lease.runs  # its worker may never have got the answer
+        assert is_unknown or not (self.world.keeps_leases and worker.is_alive), f"W10 {self.process} ends {lease}: {how}"
         if lease.runs:
             assert self.now >= lease.confirmed_at + worker.lease, f"C1 {job} has started, and is taken away within the lease: {lease}"
         self._check_expiry(lease)
@@ -435,7 +437,7 @@ class Commit:
         self.history.reached["expired lease"] += 1
 
     def _check_expiry(self, lease: Lease) -> None:
-        """The manual asks for a lease of twice the time that an outage takes."""
+        """A lease outlasts trouble of half its length."""
         worker = lease.worker
         if lease.is_announced and not lease.runs and not worker.is_healthy(lease.claimed_at):
             return  # without the answer the worker does not know which jobs it has

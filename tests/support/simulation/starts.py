@@ -85,7 +85,7 @@ def _check_steering(world: World, lease: Lease, began: float) -> None:
 
 
 def _check_neighbours(world: World, lease: Lease, call: object) -> None:
-    job, worker, now = lease.job, lease.worker, world.scheduler.now
+    job, worker = lease.job, lease.worker
     others = [run for run in world.history.running if run.call is not call]
     beside = [run for run in others if run.lease.worker is worker]
     assert all(run.job is not job for run in beside), f"C1 {worker} starts {job} beside its own earlier run"
@@ -93,10 +93,10 @@ def _check_neighbours(world: World, lease: Lease, call: object) -> None:
     if lease.is_reclaim and (suspects := [run.lease for run in beside if run.lease.is_reclaim and run.lease is run.job.lease]):
         is_last = any(one.attempt >= one.job.max_attempts for one in (lease, *suspects))
         assert not is_last, f"C4 abandoned jobs run together, one on its last attempt: {job} and {[one.job for one in suspects]}"
-    if not _counts(lease, now):
+    if not _counts(world, lease):
         return
     for gate, size in job.gates.items():
-        holders = {run.call: run.job for run in others if gate in run.job.gates and _counts(run.lease, now)}
+        holders = {run.call: run.job for run in others if gate in run.job.gates and _counts(world, run.lease)}
         assert len(holders) < size, f"I3 O1 {job} starts beside {list(holders.values())} in spite of its {gate}"
     if job.ordered_by is not None and lease.cancelled_at is None:
         for other in world.history.queued.values():
@@ -116,12 +116,14 @@ def _check_series(world: World, lease: Lease) -> None:
             assert other.priority <= job.priority, f"C2 {job} starts in a series although {other} waits for the same limit"
 
 
-def _counts(lease: Lease, now: float) -> bool:
+def _counts(world: World, lease: Lease) -> bool:
     """Whether its handler counts for order keys and limits. That of a cancelled job does as long as its worker can renew the lease."""
     worker = lease.worker
     if worker.has_handed_back:
         return False
-    return lease.is_unbroken(now) or (lease.cancelled_at is not None and worker.is_healthy(lease.claimed_at))
+    if world.keeps_leases and lease.cancelled_at is None:
+        return True
+    return lease.is_unbroken(world.scheduler.now) or (lease.cancelled_at is not None and worker.is_healthy(lease.claimed_at))
 
 
 def _check_precedence(world: World, worker: Worker, job: Job) -> None:

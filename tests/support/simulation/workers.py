@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 THREADS = ("claim", "settle", "renew", "steer", "heartbeat", "maintain", "schedule", "slot1")
 LAST_TRY = 1.0
+LONGEST_GRACE = 30.0
 NOTIFIED_POLL = 3.0
 """The manual's longest interval between the polls of a worker that pushes wake."""
 
@@ -71,6 +72,16 @@ class Worker(Process):
     @property
     def has_had_trouble(self) -> bool:
         return self.was_killed or self.has_crashed or bool(self.troubles)
+
+    @property
+    def grace_ends(self) -> float:
+        """Until when it may leave expired leases alone. After trouble, its grace begins with its next poll."""
+        ends = [self.started_at + min(2 * self.lease, LONGEST_GRACE)]
+        for trouble in self.troubles:
+            began = min(one.began for one in self.troubles_in(trouble.began - NOTIFIED_POLL, trouble.ends))
+            answered = trouble.ends + NOTIFIED_POLL
+            ends.append(answered + min(2 * max(self.lease, answered - began), LONGEST_GRACE))
+        return max(ends)
 
     def runs(self) -> list[Run]:
         return [run for run in self._world.history.running if run.lease.worker is self]

@@ -54,6 +54,8 @@ def first_of(names: Collection[str], seed: int) -> str | None:
 
 class World:
     application_class = Application
+    keeps_leases = False
+    """All workers share each outage, so a lease counts for as long as its worker lives."""
 
     def __init__(self, tables: Tables, seed: int) -> None:
         self.tables = tables

@@ -25,6 +25,8 @@ def check_repeat(world: FlowWorld, flow: Flow, step: Step, call: Call) -> None:
         return
     world.history.reached["repeated step"] += 1
     is_excused = flow.was_cancelled or last.worker.has_had_trouble or call.worker.has_had_trouble
+    if world.keeps_leases and step.kind == "call":  # one with a session is rolled back, and has not finished
+        is_excused = last.worker.was_killed
     assert is_excused, f"D1 {step} is repeated without a fault, after {last}"
 
 

@@ -30,6 +30,8 @@ def check_commit(world: FlowWorld, action: str | None = None) -> None:
     assert not (both := queued.keys() & failed.keys()), f"C8 jobs are in both tables: {both}"
     steps = world.tables.all_of("steps")
     for flow in world.plans.flows.values():
+        if world.keeps_leases and flow.state == "queued" and flow.row.reserved_until is not None:
+            _check_holder(world, flow, queued.get(flow))
         if flow.state == "queued" and flow not in queued:
             _leave(world, flow, failed.get(flow), action)
         elif flow.state == "failed" and flow not in failed:
@@ -49,6 +51,13 @@ def check_commit(world: FlowWorld, action: str | None = None) -> None:
     _check_steps(world, steps, [*queued, *failed])
     mailboxes.check_values(world)
     _check_wakeups(world, steps, list(queued))
+
+
+def _check_holder(world: FlowWorld, flow: Flow, row: Row | None) -> None:
+    (holder,) = (worker for worker in world.workers if worker.name == flow.row.reserved_by)
+    process = world.scheduler.current.process
+    if holder.is_alive and (row is None or row.reserved_token != flow.row.reserved_token):
+        assert process is holder, f"W10 {process} takes {flow} from {holder}"
 
 
 def _by_flow(world: FlowWorld, kind: Any) -> dict[Flow, Any]:

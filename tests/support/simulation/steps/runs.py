@@ -178,7 +178,7 @@ class Run:
         self._in_flight.append(step)
         try:
             if session is None or not self._application.is_sqlite:  # there it holds the write lock
-                await self._sleep(self._world.interrupt(self._flow))
+                await self._sleep(self._world.interrupt(self._flow, step))
                 await self._pause(0, 0.003, 0.003, 0.3)
             if session is not None:
                 session.execute(sa.insert(effects).values(label=step.name))

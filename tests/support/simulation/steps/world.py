@@ -51,6 +51,7 @@ class FlowWorld(World):
         super()._replace_real_waits(patch)
         time = SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep)
         patch.setattr("sqlqueue._execution.steps.history.time", time)
+        patch.setattr("sqlqueue._execution.patience.time", time)
         simulate_async_jobs(patch, self.scheduler)
 
     @property
@@ -231,7 +232,7 @@ class FlowWorld(World):
             action = actions.get(name) or partial(self._hold_up, worker, name)
             self.network.traps.append(Trap(worker, (threads,), lambda thread: action()))
 
-    def interrupt(self, flow: Flow) -> float:
+    def interrupt(self, flow: Flow, step: Step) -> float:
         """The function of a step is running. Sometimes its job is taken away meanwhile. Returns how long the step waits for that."""
         luck = self.random.random()
         if self.scheduler.now > SECONDS or self.scheduler.is_closed or luck > 0.1:
