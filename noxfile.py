@@ -65,6 +65,7 @@ LONG_CHAOS = {
     "network-queue": "--database postgresql,mysql,mariadb --network --engines queue",
     "network-application": "--database postgresql,mysql,mariadb --network --engines application",
 }
+OUTAGE_DATABASES = ["postgresql", "mysql", "mariadb"]
 
 # A busy disk stalls databases for longer than the tests' short leases, so their files go to a RAM disk where there is a large one.
 if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 10**9:
@@ -220,6 +221,7 @@ def release(session: nox.Session) -> None:
     parts += ["newer-mariadb", "sqs"]
     parts += [f"{name}({database})" for name in ("chaos-cases", "memory") for database in DATABASES]
     parts += [f"long-chaos({name})" for name in LONG_CHAOS]
+    parts += [f"outages({database})" for database in OUTAGE_DATABASES]
     parts += ["galera", "citus"]
     for part in parts:
         session.notify(part, posargs=[])
@@ -310,6 +312,15 @@ def long_chaos(session: nox.Session, options: str) -> None:
     """Ten minutes of chaos. `-- --seed 42` repeats a seed."""
     install(session, "test")
     session.run(*HARNESS, *options.split(), "--minutes", "10", *session.posargs)
+
+
+@nox.session
+@nox.parametrize("database", OUTAGE_DATABASES, ids=OUTAGE_DATABASES)
+def outages(session: nox.Session, database: str) -> None:
+    """Every kind of outage that all workers share, with a short lease and with the default one."""
+    install(session, "test")
+    for lease in ("10", "60"):
+        session.run(*HARNESS, "--outage", "--database", database, "--ways", "closed,dropped,stalled,replaced", "--lease", lease)
 
 
 @nox.session

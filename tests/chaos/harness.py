@@ -40,6 +40,7 @@ from tests.chaos.citus import citus
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
 from tests.chaos.network import ENGINES, rage_on_network
+from tests.chaos.outage import WAYS, rage_with_outages
 from tests.chaos.shards import rage_on_shards
 from tests.support.internals import tables_of
 from tests.support.servers import NAMES, SCHEMES, Servers
@@ -463,6 +464,9 @@ def main() -> int:
     parser.add_argument("--shards", type=int, metavar="N", help="so many servers as the shards of one queue, of which one is killed")
     parser.add_argument("--network", action="store_true", help="cut workers and connections off silently, and disturb nothing else")
     parser.add_argument("--engines", default=",".join(ENGINES), metavar="KIND,…", help="with --network: whose engines the workers use")
+    parser.add_argument("--outage", action="store_true", help="cut all workers off together for two leases")
+    parser.add_argument("--ways", metavar="WAY,…", help=f"with --outage: some of {', '.join(WAYS)}; the seed picks one if not given")
+    parser.add_argument("--lease", type=float, default=10.0, metavar="SECONDS", help="with --outage: the workers' lease")
     options = parser.parse_args()
     if not options.url:  # as in conftest.py: PyMySQL would load the machine's certificates for each connection
         os.environ.update({"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": os.devnull})
@@ -472,16 +476,17 @@ def main() -> int:
     if options.url and (databases[0] in CLUSTERS or len(databases) > 1):
         parser.error("--url: for one database, and the cluster is always our own")
     seed = secrets.randbelow(2**31) if options.seed is None else options.seed
+    if options.network or options.outage:
+        modes = (options.network, options.outage, options.url, options.shards, options.servers_only, options.series_only)
+        if sum(map(bool, modes)) > 1 or not set(databases) <= {"postgresql", "mysql", "mariadb"}:
+            parser.error("--network, --outage: each alone, on private servers of --database postgresql, mysql or mariadb")
+    if options.outage:
+        ways = options.ways.split(",") if options.ways else []
+        if not set(ways) <= set(WAYS):
+            parser.error(f"--ways: some of {', '.join(WAYS)}")
+        return rage_with_outages(databases, ways, options.lease, seed)
     if options.network:
         engines = options.engines.split(",")
-        if (
-            options.url
-            or options.shards
-            or options.servers_only
-            or options.series_only
-            or not set(databases) <= {"postgresql", "mysql", "mariadb"}
-        ):
-            parser.error("--network: alone, on private servers of --database postgresql, mysql or mariadb")
         if not set(engines) <= set(ENGINES):
             parser.error(f"--engines: some of {', '.join(ENGINES)}")
         return rage_on_network(databases, engines, options.minutes, seed)

@@ -16,7 +16,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from itertools import count, product
 from pathlib import Path
@@ -199,7 +199,11 @@ def report(run, evidence):
     violations = judge(evidence)
     if all(cut.aim in ("random", "missed") for cut in evidence.cuts):
         violations.append(Violation("harness", "no aimed cut has met its statement"))
-    lines, everything, seen = [f"chaos: {run.name}: {line}" for line in summary(evidence)], [], Counter()
+    return print_verdict(run, evidence, summary(evidence), violations)
+
+
+def print_verdict(run, evidence, facts, violations):
+    lines, everything, seen = [f"chaos: {run.name}: {line}" for line in facts], [], Counter()
     for check, text, job in violations:
         story = [f"VIOLATION [{check}] {f'job {job.id} ' if job else ''}{text}"]
         story += [f"    {line}" for line in evidence.history(job)] if job else []
@@ -219,22 +223,28 @@ def without_tls(url):
         connection.exec_driver_sql("ALTER INSTANCE RELOAD TLS NO ROLLBACK ON ERROR")
 
 
-def preload():
+def preload(*modules):
     """Dozens of workers start at once, so they are forked from a process that has imported what they need."""
     package = Path(sqlqueue.__file__).parent
     own = [".".join(path.relative_to(package.parent).with_suffix("").parts) for path in package.glob("_*/**/[a-z]*.py")]
     drivers = ["psycopg", "psycopg2.extras", "asyncpg", "pymysql", "asyncmy", "aiomysql"]
-    PROCESSES.set_forkserver_preload([__name__, "tests.chaos.checker", "tests.chaos.failover", *own, *drivers])
+    PROCESSES.set_forkserver_preload([__name__, "tests.chaos.checker", "tests.chaos.failover", *own, *drivers, *modules])
 
 
-def rage_on_network(databases, engines, minutes, seed):
-    """All runs at the same time, with one server of each kind. 1 when a promise was broken."""
-    preload()
+@contextmanager
+def private_servers(databases):
     with closing(Servers({})) as servers:
         for name in databases:
             if reason := servers.missing(name):
                 sys.exit(f"{name}: {reason}")
             servers.begin(name)
+        yield servers
+
+
+def rage_on_network(databases, engines, minutes, seed):
+    """All runs at the same time, with one server of each kind. 1 when a promise was broken."""
+    preload()
+    with private_servers(databases) as servers:
         if "mysql" in databases:
             without_tls(servers.get("mysql").url)
         folder = Path(tempfile.mkdtemp(prefix="sqlqueue-chaos-"))

@@ -141,8 +141,7 @@ def pages_of(context):
     return range(context.cursor or 0, PAGES if context.name.startswith("paged") else 1)
 
 
-def work(role):
-    """Be this worker until killed; never returns."""
+def prepare_process(role):
     log = os.open(f"{role.folder}/{role.name}.log", os.O_CREAT | os.O_APPEND | os.O_WRONLY)
     os.dup2(log, 1)
     os.dup2(log, 2)
@@ -150,6 +149,11 @@ def work(role):
     os.environ["SSL_CERT_FILE"] = os.devnull  # PyMySQL would parse the system's certificates for each connection
     threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
+
+
+def work(role):
+    """Be this worker until killed; never returns."""
+    prepare_process(role)
     logging.info("%s", role.setup)
     journal, code = Journal(role), GAVE_UP
 

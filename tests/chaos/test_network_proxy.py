@@ -134,3 +134,16 @@ def test_answers_can_be_delayed(network, ends):
     server.sendall(b"answer")
     assert heard(client) == b"answer"
     assert time.monotonic() - began >= 0.1
+
+
+def test_a_refusing_proxy_resets_its_connections_and_takes_new_ones_after_healing(network, listener, ends):
+    network.refuse()
+    for end in ends:
+        with pytest.raises(ConnectionResetError):
+            heard(end)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", network.port))
+    network.heal()
+    with socket.create_connection(("127.0.0.1", network.port)) as client, listener.accept()[0] as server:
+        client.sendall(b"request")
+        assert heard(server) == b"request"

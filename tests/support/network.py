@@ -214,6 +214,19 @@ class Network:
                 connection.cut(way)
             self._wake()
 
+    def refuse(self):
+        """Reset all connections, and refuse new ones until `heal`, as a server does that has crashed."""
+        with self._guard:
+            self._accepting = False
+            self._listener.shutdown(socket.SHUT_RDWR)  # after a close alone, it would listen for as long as it is polled
+            self._listener.close()
+            self._listener = socket.socket()
+            self._listener.setblocking(False)
+            self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            self._listener.bind(("127.0.0.1", self.port))  # keeps the port
+            self._reset_all()
+            self._wake()
+
     def cut_at(self, pattern, way, whole_host=False, forward=False, *, after=None, new_connections=True):
         """
         Cut the connection on which the client next sends the pattern (bytes, or a compiled expression), and return an event that tells.
@@ -236,6 +249,7 @@ class Network:
     def heal(self):
         with self._guard:
             self._accepting = True
+            self._listener.listen(1024)
             drop_packets(self._listener, False)
             for connection in self._connections:
                 connection.heal()
@@ -246,6 +260,12 @@ class Network:
         self._closed = True
         self._wake()
         self._thread.join()
+
+    def _reset_all(self):
+        for connection in self._connections:
+            reset(connection.client)
+            reset(connection.server)
+        self._connections.clear()
 
     def _wake(self):
         with suppress(OSError):  # closed, or woken often enough
@@ -264,10 +284,7 @@ class Network:
                         self._serve(connection, ready)
         finally:
             with self._guard:
-                for connection in self._connections:
-                    reset(connection.client)
-                    reset(connection.server)
-                self._connections.clear()
+                self._reset_all()
                 for one in (self._listener, self._waker, self._woken):
                     one.close()
 
@@ -284,9 +301,9 @@ class Network:
                     pauses.append(pause * 1000)
                 elif stream.waiting:
                     wanted[stream.target] |= select.POLLOUT
-        poll = select.poll()
-        for one, events in wanted.items():
-            poll.register(one, events)
+            poll = select.poll()
+            for one, events in wanted.items():
+                poll.register(one, events)
         return {descriptor for descriptor, _ in poll.poll(min(pauses, default=None))}
 
     def _accept(self):
