@@ -13,13 +13,12 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import database_of
-from .._database.controls import RESTART, list_controls, set_control
-from .._database.id_counters import highest, highest_references, last_id
+from .._database.controls import LAST_BATCH_ID, RESTART, list_controls, set_control
+from .._database.id_counters import highest_references, last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3, require_v4
 from .._driver.edit import insert_copies, raise_id_counter
-from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
 from ..migrations._journal import drop_journal, restore_rows
 from .workers import list_workers
@@ -126,18 +125,8 @@ def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
 
     References count, too: an earlier copy or release may have left a counter too low.
     """
-    existing = existing_columns(connection, tables)
-    found = {table: last_id(connection, table) for table in existing if table.autoincrement_column is not None}
-    unindexed = (
-        (tables.jobs, tables.keys.c.job_id),
-        (tables.jobs, tables.signals.c.job_id),
-        (tables.batches, tables.steps.c.batch_id),
-    )
-    references = [(table, highest(connection, column)) for table, column in unindexed if column.table in existing]
-    for table, id in (*highest_references(connection, tables).items(), *references):
-        found[table] = max(found[table], id)
-    found[tables.batches] = max(found[tables.batches], int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0))
-    return found
+    used = highest_references(connection, tables, scan=True)
+    return {table: max(id, last_id(connection, table)) for table, id in used.items()}
 
 
 def _progress(connection: sa.Connection, table: sa.Table) -> tuple[Any, int]:

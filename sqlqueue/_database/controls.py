@@ -14,6 +14,7 @@ from .schema import Tables
 
 __all__ = [
     "CANCEL",
+    "LAST_BATCH_ID",
     "PAUSE",
     "RESTART",
     "TERMINATE",
@@ -31,6 +32,8 @@ CANCEL = "cancel:"
 RESTART = "restart"
 TROUBLE = "trouble:"
 TERMINATE = "terminate:"
+LAST_BATCH_ID = "last_batch_id"
+"""The control with the highest id of a deleted batch, where the database would use that id again."""
 CANCELS_KEPT = 600 * 1_000_000
 """Microseconds after which every worker has seen that a job was cancelled."""
 

@@ -9,56 +9,88 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .controls import LAST_BATCH_ID, list_controls
 from .dialects.urls import database_of
 from .schema import Tables
-from .versions import has_v2, has_v4
+from .versions import existing_columns
 
-__all__ = ["find_low_counters", "highest", "highest_references", "last_id"]
+__all__ = ["find_low_counters", "highest_references", "last_id"]
 
 
 def last_id(connection: sa.Connection, table: sa.Table) -> int:
     """
     The highest id that the table has handed out. On SQLite without AUTOINCREMENT, the highest that is left.
     """
-    return max(database_of(connection.dialect).id_counter(connection, table), highest(connection, table.c.id))
+    return max(database_of(connection.dialect).id_counter(connection, table), _highest(connection, table.c.id))
 
 
-def highest_references(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
+def highest_references(connection: sa.Connection, tables: Tables, *, scan: bool) -> dict[sa.Table, int]:
     """
-    The highest id of a job and of a batch that queued and ended jobs have or refer to. Steps may outlast their job.
+    For each table with a counter, the highest of its ids that any row has or refers to.
+
+    Args:
+        scan: also read the columns without an index, which takes as long as their tables are large.
     """
-    ended = [tables.failed, *([tables.finished] if has_v2(connection, tables) else [])]
-    steps = [tables.steps.c.job_id] if has_v4(connection, tables) else []
-    references = {
-        tables.jobs: [tables.jobs.c.id, *(table.c.id for table in ended), *steps],
-        tables.batches: [tables.batches.c.id, *(table.c.batch_id for table in ended)],
-    }
+    existing = existing_columns(connection, tables)
+    found = {table: 0 for table in existing if table.autoincrement_column is not None}
+    columns = [column for of_table in existing.values() for column in of_table]
+    sources = {column: source for column in columns if (source := _source_of(tables, column)) is not None}
     with database_of(connection.dialect).avoiding_sorts(connection):
-        return {table: max(highest(connection, column) for column in columns) for table, columns in references.items()}
+        ids = {column: _highest(connection, column) for column in sources if _is_indexed(column)}
+    if scan:
+        ids |= {column: _highest(connection, column) for column in sources if column not in ids}
+    for column, id in ids.items():
+        found[sources[column]] = max(found[sources[column]], id)
+    if scan:
+        deleted_batch = int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0)
+        found[tables.batches] = max(found[tables.batches], deleted_batch)
+        # A schedule's last run is a job or a batch. An id that no batch has had is that of a job.
+        last_run = max(_highest(connection, column) for column in columns if column.name == "last_job_id")
+        if last_run > max(found[tables.batches], last_id(connection, tables.batches)):
+            found[tables.jobs] = max(found[tables.jobs], last_run)
+    return found
 
 
-def find_low_counters(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
+def find_low_counters(connection: sa.Connection, tables: Tables, *, scan: bool = False) -> Iterator[tuple[str, str]]:
     """
     Yield a problem and its fix for each counter that would hand out ids that were used before.
 
     Logical replication copies no sequences, and the highest id in the jobs table is far below those of ended jobs.
     """
     database = database_of(connection.dialect)
-    for table, used in highest_references(connection, tables).items():  # first, as counters only grow
-        if not used or (database.reuses_ids and table is tables.batches):
+    for table, used in highest_references(connection, tables, scan=scan).items():  # first, as counters only grow
+        has_counter = table is tables.jobs or not database.reuses_ids
+        if not used or not has_counter or database.id_counter(connection, table) >= used:
             continue
-        if database.id_counter(connection, table) >= used:
-            continue
-        what = "jobs" if table is tables.jobs else "batches"
-        problem = (
-            f"new {what} get ids that were used before, "
-            f"so they overwrite kept results or are mistaken for earlier {what}"
-        )
         if fix := database.id_counter_fix(connection, table, used):
-            yield problem, f"run: {fix}"
+            yield _describe_reuse(tables, table), f"run: {fix}"
 
 
-def highest(connection: sa.Connection, column: sa.Column[Any]) -> int:
+def _describe_reuse(tables: Tables, table: sa.Table) -> str:
+    what = {tables.jobs: "jobs", tables.batches: "batches"}.get(table)
+    if what is None:
+        return f"new rows of {table.name} get ids that were used before, so writing them can fail"
+    return (
+        f"new {what} get ids that were used before, so they overwrite kept results or are mistaken for earlier {what}"
+    )
+
+
+def _source_of(tables: Tables, column: sa.Column[Any]) -> sa.Table | None:
+    """
+    The table whose ids a column holds. The schema has no foreign keys, so this goes by the column's name.
+    """
+    if column is column.table.autoincrement_column:
+        return column.table
+    if not isinstance(column.type, sa.Integer):
+        return None
+    return {"id": tables.jobs, "job_id": tables.jobs, "batch_id": tables.batches}.get(column.name)
+
+
+def _is_indexed(column: sa.Column[Any]) -> bool:
+    return column.primary_key or any(index.columns[0] is column for index in column.table.indexes)
+
+
+def _highest(connection: sa.Connection, column: sa.Column[Any]) -> int:
     # For max(), PostgreSQL may read a whole index.
     value = connection.scalar(sa.select(column).where(column.is_not(None)).order_by(column.desc()).limit(1))
     return value if isinstance(value, int) else 0  # on SQLite a damaged row can hold anything

@@ -10,12 +10,11 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, after, database_of, now
-from .._database.controls import list_controls, set_control
+from .._database.controls import LAST_BATCH_ID, list_controls, set_control
 from .._database.schema import Tables
 from .._jobs.workflows import CALLBACKS, Batch, Membership, pack
 
 __all__ = [
-    "LAST_BATCH_ID",
     "delete_finished",
     "delete_old_batches",
     "erase_success",
@@ -27,8 +26,6 @@ __all__ = [
 ]
 
 RETENTION_MICROSECONDS = 30 * 86_400 * 1_000_000
-LAST_BATCH_ID = "last_batch_id"
-"""The control with the highest id of a deleted batch, where the database would use that id again."""
 
 
 def insert_batch(

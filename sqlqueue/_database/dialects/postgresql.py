@@ -407,7 +407,8 @@ class PostgreSQL(Database):
             next_id = connection.execute(sa.select(sa.func.nextval(sequence))).scalar_one()
             if next_id >= used:
                 return None
-        return f"SELECT setval('{connection.scalar(sa.select(sequence))}', {used})"
+        name = connection.scalar(sa.select(sequence))
+        return f"SELECT setval('{name}', GREATEST({used}, nextval('{name}')))"  # it may be higher by then
 
     def set_id_sequence(self, connection: sa.Connection, table: sa.Table, last: int) -> bool:
         if last:
