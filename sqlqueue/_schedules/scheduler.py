@@ -226,7 +226,7 @@ class Scheduler:
             if row is not None and row.next_at <= moment:
                 write_notes(connection, tables, name, moment, error=error)
 
-        if moment < self._not_before.get(name, moment):
+        if moment < self._not_before.get(name, moment) <= moment + RETRY_AFTER:  # later only if the clock went back
             return
         try:
             log_skips(name, self._push(push))

@@ -40,6 +40,7 @@ from .planning import PAUSED, Plan
 from .rules import read_rule
 from .stored_rows import encode, list_stored, remove, run_stored, shift_of_stored, store
 from .values import ScheduleInfo, ScheduleRecorder, make_schedule
+from .wrong_clock import reset_if_ahead
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
@@ -225,7 +226,7 @@ class Schedules:
 
     def resume(self, name: str) -> bool:
         """
-        Resume a paused schedule.
+        Resume a schedule that is paused, or that a wrong clock has postponed.
 
         Times that have passed meanwhile are skipped. Returns False if there is none with this name.
         """
@@ -297,6 +298,8 @@ class Schedules:
         def change(connection: sa.Connection, table: sa.Table) -> bool:
             if (row := lock_row(connection, table, name, wait=True)) is None:
                 return False
+            if not paused:
+                reset_if_ahead(connection, tables, table, row)
             values: dict[str, Any] = {"paused": paused}
             moment = read_clock(connection) if row.paused else None
             if moment is not None and row.next_at <= moment:  # no worker has skipped these times yet

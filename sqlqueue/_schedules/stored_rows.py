@@ -34,6 +34,7 @@ from .rules import in_words, read_rule, shown_rule
 from .values import Schedule, ScheduleInfo, describe_work
 
 __all__ = [
+    "MAX_SHIFT_LENGTH",
     "clock_and_first_due",
     "due_names",
     "encode",

@@ -75,7 +75,7 @@ def pause(name: str) -> None:
 @takes_database
 def resume(name: str) -> None:
     """
-    Resume a paused schedule.
+    Resume a schedule that is paused, or that a wrong clock has postponed.
     """
     if not open_queue().schedules.resume(name):
         raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
