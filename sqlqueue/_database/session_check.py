@@ -23,7 +23,7 @@ __all__ = ["Note", "examine_sessions"]
 
 class Note(NamedTuple):
     """
-    Something that has to be set where `doctor` cannot check it. It does not count as a problem.
+    Advice that does not count as a problem, such as a setting that `doctor` cannot check.
     """
 
     fact: str

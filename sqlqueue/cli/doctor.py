@@ -20,6 +20,8 @@ from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kin
 from .._database.connections.addresses import is_same_database
 from .._database.connections.async_engines import pool_capacity
 from .._database.defects import HOW_TO_REPAIR, find_defects
+from .._database.dialects.index_bloat import find_bloated_indexes
+from .._database.id_counters import find_low_counters
 from .._database.schema import Tables
 from .._database.session_check import Note, examine_sessions
 from .._database.versions import HOW_TO_MIGRATE, table_version
@@ -27,11 +29,12 @@ from .._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
+from .._schedules.wrong_clock import find_schedules_ahead
 from .._worker.startup import check_engines
 from .._worker.worker import Worker, check_jobs
 from ..errors import SqlQueueError
 from .app import load_jobs, open_queue, setting, takes_database
-from .output import add_to_total, plural, printable
+from .output import add_to_total, format_time, plural, printable
 
 __all__ = ["doctor"]
 
@@ -96,7 +99,10 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         if defects := find_defects(connection, tables, version):
             yield from ((str(defect), HOW_TO_REPAIR) for defect in defects)
             return
-        yield from find_risks(connection, tables)
+        risks = dict(find_risks(connection, tables))
+        risks.update(find_low_counters(connection, tables, scan=True))  # replaces the fixes of the quick check
+        yield from risks.items()
+        yield from (Note(*bloat) for bloat in find_bloated_indexes(connection, tables))
         yield from database_of(engine.dialect).findings(connection, tables)
         yield from database_of(engine.dialect).old_transactions(connection)
         at: datetime = connection.execute(sa.select(now())).scalar_one()
@@ -302,6 +308,12 @@ def _examine_schedules(queue: Queue) -> Iterator[Finding]:
                     f"schedule {name} pushes {job}, and the application has no such job",
                     "import its module, add this name to its replacement's aliases=, or forget the schedule",
                 )
+    shard = "" if database.shard is None else f" --shard {database.shard}"
+    for name, until in sorted(database.read(partial(find_schedules_ahead, tables=database.tables)).items()):
+        yield (
+            f"schedule {name} pushes nothing until {format_time(until)}, although its rule is due earlier",
+            f"check that the database's clock is correct again, and run: sqlqueue schedules resume {name}{shard}",
+        )
     for schedule in queue.schedules.list(failing=True, limit=10):
         yield (
             f"schedule {schedule.name} cannot push: {schedule.error}",

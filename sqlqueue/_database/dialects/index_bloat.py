@@ -1,0 +1,45 @@
+"""
+Indexes that a backlog has left large. PostgreSQL's vacuum never shrinks one, whereas InnoDB and SQLite free its pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import sqlalchemy as sa
+
+from ..schema import Tables
+from .base import table_name
+
+__all__ = ["find_bloated_indexes"]
+
+MEGABYTE = 1024 * 1024
+MIN_BYTES = 16 * MEGABYTE  # of all indexes of a table
+MAX_BYTES_PER_ROW = 1000  # three times our widest index entry
+
+# Row-level security could make a full table look empty.
+SIZES = """
+    SELECT name, CAST(sum(bytes) AS bigint), max(bytes)
+    FROM unnest(CAST(:tables AS text[])) AS name
+        JOIN pg_index ON indrelid = to_regclass(name), pg_relation_size(indexrelid) AS bytes
+    WHERE has_table_privilege(indrelid, 'SELECT') AND NOT row_security_active(indrelid)
+    GROUP BY name HAVING sum(bytes) >= :least ORDER BY name"""
+
+
+def find_bloated_indexes(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
+    """
+    Describe each table with an index that is far too large for its rows, and the command that rebuilds its indexes.
+    """
+    if connection.dialect.name != "postgresql":
+        return
+    by_name = {table_name(connection, table): table for table in tables.all}
+    sizes = connection.execute(sa.text(SIZES), {"tables": list(by_name), "least": MIN_BYTES}).all()
+    for name, total, largest in sizes:
+        # Count the rows, as the statistics of a queue are often stale.
+        enough = largest // MAX_BYTES_PER_ROW
+        rows = sa.select(sa.true()).select_from(by_name[name]).limit(enough).subquery()
+        if connection.execute(sa.select(sa.func.count()).select_from(rows)).scalar_one() < enough:
+            yield (
+                f"the indexes of {name} take {total // MEGABYTE} MB, far more than its rows need",
+                f"to rebuild them while workers go on, run: REINDEX TABLE CONCURRENTLY {name}",
+            )
