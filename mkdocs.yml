@@ -81,6 +81,7 @@ nav:
       - operations/connections.md
       - operations/network.md
       - operations/scaling.md
+      - operations/recovery.md
       - operations/migrations.md
       - operations/upgrading.md
       - operations/monitoring.md
