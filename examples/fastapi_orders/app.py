@@ -51,7 +51,8 @@ async def place_order(new: NewOrder) -> dict[str, int]:
         order = Order(email=new.email)
         session.add(order)
         await session.flush()  # the order gets its id
-        await charge.push_async(session, order.id, new.token)  # the order and its jobs are committed together, or none of them is
+        # The order and its jobs are committed together, or none of them is.
+        await charge.push_async(session, order.id, new.token, reference=uuid4())
         await remind_to_pay.options(delay=timedelta(hours=1), deadline=timedelta(days=1)).push_async(session, order.id)
         return {"id": order.id}
 

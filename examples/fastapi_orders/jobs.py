@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated
+from uuid import UUID
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
@@ -50,11 +51,12 @@ class OrderPaid:
     backoff=Exponential(base=2, cap=60),
     timeout=10,  # seconds, then the handler is cancelled and the attempt has failed
 )
-async def charge(context: JobContext, order_id: int, token: Annotated[str, Sensitive]) -> None:
+async def charge(order_id: int, token: Annotated[str, Sensitive], reference: UUID) -> None:
     """Asks the provider first and then writes to the database, so no transaction is open while it waits."""
     try:
-        # The id of the job is the same at each attempt. So the provider can recognize it, and charges the card once.
-        await call_provider(token, reference=f"{context.name}-{context.id}")
+        # The reference is the same in each attempt, so the provider charges the card once. The id of the job or the order would
+        # not do: after a backup is restored, new customers get ids that the provider has seen.
+        await call_provider(token, reference=str(reference))
     except ProviderBusy:
         raise Release(delay=30) from None  # try again in 30 s. This was no attempt
     except CardDeclined:

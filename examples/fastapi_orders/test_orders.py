@@ -1,5 +1,7 @@
 import asyncio
+from collections import Counter
 from datetime import timedelta
+from uuid import UUID
 
 import pytest
 from fastapi.testclient import TestClient
@@ -85,6 +87,22 @@ def test_a_busy_provider_costs_no_attempt(client: TestClient, monkeypatch: pytes
     monkeypatch.setattr(jobs, "call_provider", answer_at_once)
     queue.drain().assert_all_done()
     assert status(client, order_id) == "paid"
+
+
+def test_each_charge_keeps_a_random_reference(client: TestClient, monkeypatch: pytest.MonkeyPatch, sqlqueue_clock: Clock) -> None:
+    references: list[UUID] = []
+
+    async def stay_busy(token: str, *, reference: str) -> None:
+        references.append(UUID(reference))
+        raise jobs.ProviderBusy
+
+    monkeypatch.setattr(jobs, "call_provider", stay_busy)
+    place(client)
+    place(client)
+    queue.drain()
+    sqlqueue_clock.advance(seconds=30)
+    queue.drain()
+    assert list(Counter(references).values()) == [2, 2]
 
 
 async def answer_at_once(token: str, *, reference: str) -> None:

@@ -196,6 +196,7 @@ class JobContext(_StepMethods):
     """
 
     id: int
+    """The same in each attempt. Ids repeat after a restore, so pass a UUID argument as an idempotency key instead."""
     name: str
     queue: str
     attempt: int
