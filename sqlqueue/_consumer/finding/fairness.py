@@ -182,7 +182,7 @@ class FairLane:
         Jobs within the `grace` are not even locked, because their workers' renewals would skip them.
         """
         database = database_of(connection.dialect)
-        condition = outside_grace(database, grace) if grace else "TRUE"
+        condition = outside_grace(database, grace) if grace else None
         locked: dict[int, str] = {}
         shares = [(key, self._keys.get(key, START)[0], count) for key, count in wanted.items() if key != self._keyless]
         if shares:
@@ -191,7 +191,7 @@ class FairLane:
         if count := wanted[self._keyless]:
             values = self._keyless_values(self._keys.get(self._keyless, START), count, skip)
             query = _keyless(self._tables, database.locks_rows)
-            ids = connection.scalars(query.where(sa.text(condition)) if grace else query, values)
+            ids = connection.scalars(query.where(sa.text(condition)) if condition else query, values)
             locked.update(dict.fromkeys(ids, self._keyless))
         return locked
 

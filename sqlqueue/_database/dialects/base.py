@@ -514,7 +514,7 @@ class Database(ABC):
         shares: Sequence[FairShare],
         skip: Sequence[int],
         *,
-        condition: str,
+        condition: str | None,
     ) -> Sequence[Any]:
         """
         Lock the first due jobs of each key that meet the SQL `condition`, passing over locked ones.

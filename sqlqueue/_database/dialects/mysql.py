@@ -256,13 +256,14 @@ class MySQL(Database):
         shares: Sequence[FairShare],
         skip: Sequence[int],
         *,
-        condition: str,
+        condition: str | None,
     ) -> Sequence[Any]:
+        and_condition = f" AND {condition}" if condition else ""
         jobs = table_name(connection, tables.jobs)
         branch = (
             f"(SELECT id, %s FROM {jobs} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
             f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
-            f" AND {condition} ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
+            f"{and_condition} ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
         )
         values: list[Any] = []
         for key, first, count in shares:

@@ -347,8 +347,9 @@ class PostgreSQL(Database):
         shares: Sequence[FairShare],
         skip: Sequence[int],
         *,
-        condition: str,
+        condition: str | None,
     ) -> Sequence[Any]:
+        and_condition = f" AND {condition}" if condition else ""
         statement = f"""
             SELECT due.id, share.key
             FROM json_to_recordset(CAST(:shares AS json)) AS share (key text, first timestamptz, count integer),
@@ -356,7 +357,7 @@ class PostgreSQL(Database):
                 SELECT id FROM {table_name(connection, tables.jobs)}
                 WHERE fair_key = share.key AND available_at BETWEEN share.first AND statement_timestamp()
                     AND COALESCE(queue, '') = :queue AND priority + 0 = :priority
-                    AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[])) AND {condition}
+                    AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[])){and_condition}
                 ORDER BY available_at, id LIMIT share.count FOR UPDATE SKIP LOCKED
             ) AS due"""
         listed = json.dumps([{"key": key, "first": first.isoformat(), "count": count} for key, first, count in shares])

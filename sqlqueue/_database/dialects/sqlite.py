@@ -181,12 +181,13 @@ class SQLite(Database):
         shares: Sequence[FairShare],
         skip: Sequence[int],
         *,
-        condition: str,
+        condition: str | None,
     ) -> Sequence[Any]:
+        and_condition = f" AND {condition}" if condition else ""
         branch = (
             f"SELECT * FROM (SELECT id, fair_key FROM {table_name(connection, tables.jobs)} WHERE fair_key = ?"
             f" AND available_at BETWEEN ? AND {NOW} AND +queue = ? AND +priority = ?{not_among(skip)}"
-            f" AND {condition} ORDER BY available_at, id LIMIT ?)"
+            f"{and_condition} ORDER BY available_at, id LIMIT ?)"
         )
         rows: list[Any] = []
         for group in in_groups(shares, 20):  # few different statements, which stay prepared
