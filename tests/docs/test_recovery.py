@@ -1,5 +1,5 @@
 """
-The commands of the page about restores and moves, run between two private servers.
+The commands of the page about failovers, restores and moves. Most run between two private servers.
 """
 
 import os
@@ -20,7 +20,7 @@ from tests.support.internals import scheduler_of
 from tests.support.paths import ROOT
 from tests.support.schedules import store
 from tests.support.servers import output_of
-from tests.support.workers import eventually, work_off
+from tests.support.workers import eventually, work_off, working
 
 PAGE = (ROOT / "docs/operations/recovery.md").read_text()
 BACKUP_PROGRAMS = {"postgresql": "pg_dump", "mysql": "mysqldump", "mariadb": "mariadb-dump", "sqlite": "sqlite3"}
@@ -182,3 +182,15 @@ def test_schedules_and_jobs_come_back_after_a_wrong_clock(queue, database):
     assert queue.schedules.get("nightly").next_at < future - timedelta(days=28)
     assert "report" in type_in(jobs, database.url, id)
     assert queue.lookup(id).state == "pending"
+
+
+@pytest.mark.any_database
+def test_the_checks_after_a_failover_show_workers_and_failures(queue, database):
+    id = queue.job(name="charge", max_attempts=1)(lambda: 1 / 0).enqueue_now().id
+    [lines] = blocks("Failover")
+    with working(queue) as worker:
+        eventually(queue.failed.count)
+        doctor, workers, failed = (type_in([line], database.url, id) for line in lines)
+    assert "found\n" in doctor
+    assert worker.name in workers
+    assert "charge" in failed
