@@ -36,7 +36,7 @@ class Job:
     id: int
     kind: str
     key: str | None = None  # its order key or limit
-    notes: list[Note] = field(default_factory=list)  # start, end, stop, on_failure, or one of STEPS
+    notes: list[Note] = field(default_factory=list)  # from the handlers in outage_jobs.py
     gone: float = math.inf  # from the jobs table
     failure: str | None = None
     effects: int = 0
@@ -151,7 +151,8 @@ def spanning(evidence):
     for job in evidence.jobs:
         for run in evidence.runs(job):
             if run.began < evidence.began < run.ended:
-                ended = min([run.ended, *(note.at for note in job.notes if note.what == "long step")])  # its record may hang
+                # After these notes the work is done, and the run only waits for the database.
+                ended = min([run.ended, *(note.at for note in job.notes if note.what in ("long step", "writes"))])
                 ending = "ended during" if ended < evidence.returned else "ended after"
                 met[job.kind, "was killed during" if run.worker == KILLED else ending] += 1
     return met

@@ -14,6 +14,7 @@ import traceback
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import patch
 
 from celery import Celery
 from sqlalchemy.orm import Session
@@ -73,8 +74,10 @@ class Handlers:
 
     def transactional(self, session: Session, until: str | None, key: str | None):
         with self._noting():
-            write_effect(session)
+            session.execute(effects.select())  # a write would hold an old snapshot on PostgreSQL, under which no series forms
             has_come(self._role, until, wait=True)
+            self._note("writes")
+            write_effect(session)
 
     def steps(self, context: JobContext, until: str | None, key: str | None):
         with self._noting():
@@ -139,6 +142,7 @@ def work(role):
     prepare_process(role)
     code = GAVE_UP
     try:
+        patch("sqlqueue._worker.policy.series.MAX_WAIT", 10).start()  # or a busy machine would be too slow to form a series
         queue, _ = build_application(role.url, role)
         worker = Worker(queue, role.queues, concurrency=role.slots, async_concurrency=role.slots, lease=role.lease)
         worker.name = role.name  # so that rows tell who has them
