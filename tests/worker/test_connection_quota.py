@@ -75,7 +75,7 @@ def transactions(*, is_quiet, has_listener):
         (False, True, [CLAIM, CLAIM, STEER, RENEW]),
         (False, False, [CLAIM, CLAIM, CHORE, CHORE]),
         (False, False, [CLAIM, CLAIM, CLAIM, STEER, RENEW]),
-        (False, True, [CHORE, CLAIM, CLAIM]),
+        (False, True, [CHORE, CLAIM, CLAIM, RENEW]),
         (False, True, [CHORE, CHORE, CLAIM, RENEW]),
         (False, True, [CHORE, STEER, BEAT, RENEW]),
         (False, True, [CHORE, STEER, RENEW, CLAIM]),

@@ -92,19 +92,13 @@ class ConnectionQuota:
 
     def _has_room(self, urgency: Urgency) -> bool:
         """
-        Whether the budget allows this transaction.
-
-        Housekeeping that waits for locks leaves the last connection to one claim or settlement. If one of those has a
-        connection already, the last is kept for controls, heartbeats and renewals.
+        Whether the budget allows this transaction. Chores and controls may block, so they never fill the budget alone.
         """
         free = BUSY_CONNECTIONS - self._in_use()
         if free != 1:
             return free > 1
-        serves_jobs = any(held is Urgency.JOBS for held, _ in self._holders.values())
-        if urgency is Urgency.JOBS:
-            return not serves_jobs
         if urgency is Urgency.CONTROLS:  # their statement also reads tables that plain jobs do not need
-            return serves_jobs
+            return any(held is Urgency.JOBS for held, _ in self._holders.values())
         return urgency is not Urgency.CHORES
 
     def _pause(self, urgency: Urgency) -> float:
