@@ -115,7 +115,7 @@ class Services:
         )
         series = OpenSeries(clock, in_flight)
         self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
-        refusals = Refusals(settings.lease, grace.seconds)
+        refusals = Refusals(settings.lease, grace.seconds_for_outages)
         self.settler = settler = Settler(
             settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, refusals, ended, wakeup
         )
@@ -144,7 +144,7 @@ class Services:
         self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
         repairer = Repairer(consumer.repairs, pulse, clock, wakeup.set)
         held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
-        self.vanished = VanishedWorkers(settings.name, database, clock, held_up, grace.seconds)
+        self.vanished = VanishedWorkers(settings.name, database, clock, held_up, grace.seconds_for_outages)
         self._make_loops(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
 
     def _make_loops(self, environment: Environment, chores: list[Task]) -> None:

@@ -75,6 +75,7 @@ class VanishedWorkers:
     _clock: Callable[[], float]
     _work: HeldUpWork
     _grace: Grace
+    """For the outages that this worker has seen. `WATCHED_FOR` also covers one before its start."""
     session_silence: float = 20.0
     """Seconds. A session that is being used does not belong to a host that has vanished."""
     _seen: dict[tuple[str, datetime], float] = field(default_factory=dict)

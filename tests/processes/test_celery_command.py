@@ -292,7 +292,7 @@ def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
     worker.stop(signal.SIGKILL)
     await_death(*processes)
     shop.go()
-    shop.start()
+    shop.start("-c 1", "--lease 3")  # a short lease also shortens the grace at its start
     assert outcome(result) == "finished"
 
 

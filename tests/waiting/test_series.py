@@ -587,6 +587,9 @@ def test_the_series_of_a_dead_worker_goes_on_in_order_and_repeats_one_job(line, 
         assert line.others_get() == []
         Clock(queue).advance(seconds=2 * LEASE)
         with SteppedWorker(queue) as line.worker:
+            line.worker.advance(0)
+            assert line.runs == members[:4]
+            line.worker.now += 30  # the grace of a new worker
             line.finish()
             assert line.runs == members[:4] + members[3:]
             line.worker.maintain(3600)

@@ -38,13 +38,20 @@ class OutageGrace:
         self._longest_outage = 0.0
         """The longest of the outages since the worker was last without a grace, in seconds."""
         self._ends = -math.inf
-        self._is_start = False
+        self._start_ends = -math.inf
+        """The end of the grace at the start. Infinite until the first claim is answered."""
 
     def seconds(self) -> int:
         """
         For how long after its end a lease or a hold still counts. Usually 0.
 
         Ask after the statement that has found it expired, which may have hung through a whole outage.
+        """
+        return max(self.seconds_for_outages(), UNSEEN_OUTAGE if self._clock() < self._start_ends else 0)
+
+    def seconds_for_outages(self) -> int:
+        """
+        `seconds` without the grace at the start.
 
         The result covers the longest outage, not their sum. So repeated errors cannot hold a job back for ever.
         """
@@ -56,15 +63,13 @@ class OutageGrace:
             return 0
         outage = max(now - began, self._longest_outage, 0.0)
         # One length is for the grace itself. The other allows for an outage that was noticed late.
-        seconds = outage + 2 * self._length(outage)
-        return math.ceil(max(seconds, UNSEEN_OUTAGE if self._is_start else 0))
+        return math.ceil(outage + 2 * self._length(outage))
 
     def assume_outage(self) -> None:
         """
         Begin a grace at the first claim. A worker that starts cannot know whether the database has only just returned.
         """
-        self._note_outage(self._clock())
-        self._is_start = True
+        self._start_ends = math.inf
 
     @contextmanager
     def watching(self, *, ends_outage: bool) -> Iterator[None]:
@@ -94,6 +99,8 @@ class OutageGrace:
         self._outage_began = min(self._outage_began, began)
 
     def _note_answer(self, now: float) -> None:
+        if self._start_ends == math.inf:
+            self._start_ends = now + self._length(0.0)
         began = self._outage_began
         if began < math.inf:
             self._longest_outage = max(self._longest_outage, now - began)
@@ -101,7 +108,6 @@ class OutageGrace:
             self._outage_began = math.inf
         elif now >= self._ends:
             self._longest_outage = 0.0
-            self._is_start = False
 
     def _length(self, outage: float) -> float:
         """
