@@ -46,7 +46,7 @@ def highest_references(connection: sa.Connection, tables: Tables, *, scan: bool)
         found[tables.batches] = max(found[tables.batches], deleted_batch)
         # A schedule's last run is a job or a batch. An id that no batch has had is that of a job.
         last_run = max(_highest(connection, column) for column in columns if column.name == "last_job_id")
-        if last_run > max(found[tables.batches], last_id(connection, tables.batches)):
+        if last_run > found[tables.batches] and last_run > last_id(connection, tables.batches):
             found[tables.jobs] = max(found[tables.jobs], last_run)
     return found
 
