@@ -20,6 +20,8 @@ from tests.support.workers import PATIENCE, Gate, change, eventually, expire, fa
 
 Kind = tuple[str, int, int, int]
 """How a process is ended, the attempts and slots that there are, and the jobs behind the one that does it."""
+LONG_AGO = after(-400_000_000)
+"""A new worker gives no grace to a lease that has ended then."""
 CODES = {"exit": 137, "kill": -signal.SIGKILL, "segfault": -signal.SIGSEGV}
 
 
@@ -49,7 +51,7 @@ class Fleet:
     def end_leases(self) -> None:
         past, jobs = after(-1_000_000), tables_of(self.site.queue).jobs.c
         mine = (jobs.queue == self.how, jobs.reserved_until.is_not(None))
-        change(self.site.observer, self.site.queue, {"reserved_until": past, "available_at": past}, *mine)
+        change(self.site.observer, self.site.queue, {"reserved_until": LONG_AGO, "available_at": past}, *mine)
 
 
 def push_killer(site: Site, how: str, max_attempts: int, others: int) -> int:
@@ -113,6 +115,7 @@ def kill_a_host(site: Site, max_attempts: int, slots: int) -> None:
     eventually(lambda: all((site.folder / f"began-{id}").exists() for id in ids))
     process.kill()
     expire(site.observer, site.queue)
+    change(site.observer, site.queue, {"reserved_until": LONG_AGO})
 
 
 def count_claims(monkeypatch: pytest.MonkeyPatch) -> list[int]:

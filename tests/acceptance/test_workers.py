@@ -48,7 +48,7 @@ def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int
     eventually(site.count_effects)
     victim.kill()
     assert site.count_effects() < count, "it was killed too late"
-    others = [site.start(concurrency=4) for _ in range(3)]
+    others = [site.start(concurrency=4, lease=6) for _ in range(3)]  # their grace lasts two leases
     for process in others:
         process.await_words("4 at once")
     assert site.queue.wait_empty(EXIT_PATIENCE)
