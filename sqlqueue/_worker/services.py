@@ -95,7 +95,7 @@ class Services:
         self.stopping = threading.Event()
         self.in_flight = in_flight = InFlight()
         self.outages = outages = OutageMonitor(patience, clock)
-        self._grace = grace = OutageGrace(settings.lease, clock)
+        self._grace = grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
         self.consumer = consumer = Consumer(database, registry, listeners, clock, grace.seconds)
         self.ended = ended = EndedJobs(environment.new_wakeup())
         self.listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)

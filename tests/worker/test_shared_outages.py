@@ -129,6 +129,15 @@ def test_a_worker_that_did_not_claim_during_the_outage_gives_a_grace(queue, work
     assert runs == []
 
 
+def test_an_error_that_is_not_the_databases_gives_no_grace(queue, worker, runs, monkeypatch):
+    monkeypatch.setattr("sqlqueue._worker.heartbeat.describe_worker", lambda registry: 1 / 0)
+    lease_elsewhere(queue)
+    skip(queue, worker, 2 * LEASE)
+    worker.step("heartbeat")
+    work(queue, worker)
+    assert runs == ["charge"]
+
+
 def test_a_full_worker_gives_a_grace(queue, worker, runs):
     gate = Gate()
     queue.job(name="long")(gate.pass_through)
@@ -184,11 +193,13 @@ def test_claims_in_the_grace_do_not_lock_the_rows_that_others_have_to_renew(queu
 
     found = []
     alive = lease_elsewhere(queue, fair_by=key)
+    for other in others:
+        push(queue, "charge", 2, fair_by=other)
     outage(queue, worker)
     for other in others:
-        push(queue, "charge", 3, fair_by=other)
+        push(queue, "charge", 2, fair_by=other)
     with at_commit(own_database(queue).engine, Trap(probe, times=sys.maxsize)):
-        worker.run_until(lambda: len(runs) == 3 * len(others), within=5)
+        worker.run_until(lambda: len(runs) == 4 * len(others), within=5)
     assert set(found) == {alive.id}
 
 

@@ -40,7 +40,7 @@ def pass_time(worker, seconds):
 
 @pytest.mark.parametrize("code", CODES)
 def test_an_outcome_outlasts_the_outage(queue, code):
-    with SteppedWorker(queue, lease=15) as worker:
+    with SteppedWorker(queue, lease=5) as worker:
         with ExitStack() as outage:
             queue.job(name="charge")(lambda: outage.enter_context(answering(queue, code)))
             push(queue, "charge")

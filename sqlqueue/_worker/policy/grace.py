@@ -24,13 +24,14 @@ class OutageGrace:
     """
     Watches the calls of one worker to its database. Any thread may use it.
 
-    A call that fails shows an outage, and so does one that takes longer than the interval of renewals. The grace begins
-    when the next claim or renewal is answered.
+    A call that raises one of `errors` shows an outage, and so does one that takes longer than the interval of renewals.
+    The grace begins when the next claim or renewal is answered.
     """
 
-    def __init__(self, lease: float, clock: Callable[[], float]) -> None:
+    def __init__(self, lease: float, clock: Callable[[], float], errors: tuple[type[Exception], ...]) -> None:
         self._lease = lease
         self._clock = clock
+        self._errors = errors
         self._slow_after = leases.interval(lease)
         self._calls: dict[object, float] = {}
         """When each unanswered call began."""
@@ -83,7 +84,7 @@ class OutageGrace:
         began = self._calls[call] = self._clock()
         try:
             yield
-        except Exception:
+        except self._errors:
             self._note_outage(began)
             raise
         else:
