@@ -190,7 +190,7 @@ class FairLane:
             locked.update(database.lock_fair_shares(connection, self._tables, lane, shares, skip, condition=condition))
         if count := wanted[self._keyless]:
             values = self._keyless_values(self._keys.get(self._keyless, START), count, skip)
-            query = _keyless(self._tables, database.locks_rows)
+            query = _keyless(self._tables, database.locks_rows and not grace)  # MariaDB locks all that it reads
             ids = connection.scalars(query.where(sa.text(condition)) if condition else query, values)
             locked.update(dict.fromkeys(ids, self._keyless))
         return locked

@@ -259,11 +259,13 @@ class MySQL(Database):
         condition: str | None,
     ) -> Sequence[Any]:
         and_condition = f" AND {condition}" if condition else ""
+        # MariaDB would also keep the rows locked that fail the condition. The lease locks the others in any case.
+        lock = "" if condition and getattr(connection.dialect, "is_mariadb", False) else " FOR UPDATE SKIP LOCKED"
         jobs = table_name(connection, tables.jobs)
         branch = (
             f"(SELECT id, %s FROM {jobs} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
             f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
-            f"{and_condition} ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
+            f"{and_condition} ORDER BY available_at, id LIMIT %s{lock})"
         )
         values: list[Any] = []
         for key, first, count in shares:
