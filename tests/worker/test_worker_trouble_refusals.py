@@ -17,6 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
+from sqlqueue.testing import Clock
 from tests.support.accounts import USER, Administrator
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import driver_of, troubles_of
@@ -92,6 +93,24 @@ def restricted(request: pytest.FixtureRequest, server: Server, queue: Queue) -> 
         pytest.skip("not our server")
     plain: Queue = request.getfixturevalue("plain")
     return plain
+
+
+@pytest.mark.own_server
+def test_an_idle_worker_takes_no_job_from_another_after_minutes_without_writes(restricted, queue, observer):
+    """Its polls must not pass for the end of the outage."""
+    queue.job(name="charge")(lambda: None)
+    push(queue, "charge")
+    (alive,) = queue.claim(lease=15)
+    with SteppedWorker(restricted, lease=15) as worker:
+        worker.advance(0)
+        expire(observer, queue)
+        with read_only(observer, restricted):
+            for _ in range(10):
+                worker.now += 20
+                worker.step("claimer")
+        Clock(queue).advance(200)
+        worker.advance(1)
+    queue.complete(alive)
 
 
 @pytest.mark.own_server
