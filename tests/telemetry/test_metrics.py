@@ -188,8 +188,8 @@ def test_settlements_that_the_database_refuses_are_counted(queue: Queue, observe
     with observer.connect() as connection:
         connection.exec_driver_sql("CREATE TRIGGER refuse BEFORE DELETE ON sqlqueue_jobs BEGIN SELECT RAISE(ABORT, 'no'); END")
     assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 0
-    work_off(queue)
-    assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 1
+    work_off(queue, lease=2)
+    assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 3  # it is repeated once a second for a lease
 
 
 @pytest.mark.databases("sqlite")
