@@ -81,7 +81,8 @@ class OutageGrace:
             ends_outage: the calls use the jobs table. Others may succeed while no worker can renew a lease.
         """
         call = object()
-        began = self._calls[call] = self._clock()
+        began = self._clock()
+        self._calls[call] = began
         try:
             yield
         except self._errors:
