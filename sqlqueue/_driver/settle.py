@@ -7,6 +7,7 @@ transaction has locked. A settlement checks those with `held_ids` first.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -132,27 +133,35 @@ class ReleasedJob(NamedTuple):
 
 def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[ReleasedJob]) -> None:
     """
-    End the leases of jobs that are retried, released or suspended.
+    End the leases of up to 500 jobs that are retried, released or suspended.
+
+    Jobs with the same outcome share one statement, and thus one due time. Otherwise a claim could split their chunk.
     """
     database = database_of(connection.dialect)
-    rows = [
-        {
-            "row": job.id,
-            "delay": microseconds(job.delay),
-            "unused": int(job.error is None),
-            "error": job.error and database.storable(connection, job.error),
-            "reason": job.wait_reason and wait_mark(job.wait_reason),
+    alike: defaultdict[tuple[float, str | None, str | None], list[int]] = defaultdict(list)
+    for job in jobs:
+        alike[job.delay, job.error, job.wait_reason].append(job.id)
+    single = []
+    for (delay, error, wait_reason), ids in alike.items():
+        values = {
+            "delay": microseconds(delay),
+            "unused": int(error is None),
+            "error": error and database.storable(connection, error),
+            "reason": wait_reason and wait_mark(wait_reason),
         }
-        for job in jobs
-    ]
-    connection.execute(_releasing(tables), rows)
+        if len(ids) == 1:
+            single.append({**values, "row": ids[0]})
+        else:
+            connection.execute(_releasing(tables, database, True), {**values, "ids": ids})
+    if single:  # some drivers send these in one round trip
+        connection.execute(_releasing(tables, database, False), single)
 
 
 @built_once
-def _releasing(tables: Tables) -> sa.Update:
+def _releasing(tables: Tables, database: Database, are_several: bool) -> sa.Update:
     jobs = tables.jobs.c
     unused = sa.bindparam("unused", type_=sa.Integer())
-    statement = sa.update(tables.jobs).where(jobs.id == sa.bindparam("row"))
+    statement = sa.update(tables.jobs).where(database.among(jobs.id) if are_several else jobs.id == sa.bindparam("row"))
     # The token stays. If the answer is lost, it proves that this delivery has released the job.
     return statement.values(
         reserved_until=None,

@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, sessionmaker
 
-from sqlqueue import Fixed, JobContext, Sensitive
+from sqlqueue import Fixed, JobContext, Release, Sensitive
 from sqlqueue.middleware import FailOn, ThrottlesExceptions
 from tests.support.chunks import drain_all
 from tests.support.internals import own_database, tables_of
@@ -142,6 +142,22 @@ def test_a_conflict_neither_splits_a_chunk_nor_costs_its_items_an_attempt(queue,
         queue.push_many(session, map(items.bind, range(3)))
     drain_all(queue, step=3)
     assert calls == [(1, [0, 1, 2])] * 3
+
+
+@pytest.mark.parametrize("cause", ["conflict", "release", "outage"])
+def test_the_items_of_a_chunk_are_due_again_at_one_moment(queue, engine, observer, cause):
+    """Otherwise a claim between their due times would split the chunk."""
+
+    @queue.chunked(name="items")
+    def items(session: Session, numbers: list[int]):
+        raise {"conflict": refusal(engine), "release": Release(5), "outage": ConnectionError()}[cause]
+
+    with queue.begin() as session:
+        queue.push_many(session, map(items.bind, range(30)))
+    queue.drain(limit=30)
+    excused = [row for row in jobs(observer, queue) if row["attempts"] == 0]
+    assert len(excused) > 20
+    assert len({row["available_at"] for row in excused}) == 1
 
 
 @pytest.mark.databases("postgresql")
