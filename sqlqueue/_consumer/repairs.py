@@ -14,7 +14,7 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from .._database import DATABASE_ERRORS, database_of, first_line
+from .._database import DATABASE_ERRORS, database_of, first_line, in_groups
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Query, Tables, built_once
 from .._jobs.grace import Grace
@@ -25,7 +25,7 @@ from .._waiting.admission import Admission, Flushed
 from .._waiting.gate import Key
 from .._waiting.gates import GATES, stalled_keys
 from .._waiting.locked_keys import BATCH, LockedKeys
-from .._waiting.pacer import Pacer
+from .._waiting.pacer import MAX_PER_ROUND, Pacer
 from .._waiting.snapshots import SnapshotWatch
 from .._workflows.counts import unfolded_batches
 from .finding.finder import Finder
@@ -59,7 +59,9 @@ class Repairs:
         batches = work.batches
         if work.keys:
             with _logging_errors():
-                has_changed |= self.note_woken(self._locked.write(partial(self._hand_on, work)))
+                for keys in in_groups(sorted(work.keys), MAX_PER_ROUND):
+                    hand_on = partial(self._hand_on, keys, is_repair=work.is_repair)
+                    has_changed |= self.note_woken(self._locked.write(hand_on))
         while batches:
             parents = set()
             for id in sorted(batches, reverse=True):
@@ -139,10 +141,10 @@ class Repairs:
         batches = {key for key in keys if key[0] == BATCH}
         return self.follow_up(FollowUp({id for _, id in batches}, keys - batches, is_repair=True))
 
-    def _hand_on(self, work: FollowUp, connection: sa.Connection) -> Flushed:
+    def _hand_on(self, keys: Collection[Key], connection: sa.Connection, *, is_repair: bool) -> Flushed:
         admission = self._admission(connection)
-        admission.recheck(work.keys)
-        return admission.flush(is_repair=work.is_repair)
+        admission.recheck(keys)
+        return admission.flush(is_repair=is_repair)
 
     def _round(self, connection: sa.Connection, keys: Collection[str], room: int = 0) -> Admission:
         admission = self._admission(connection)

@@ -54,7 +54,8 @@ def stalled_keys(
     """
     used = [gate for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
     gates = [gate(connection, tables, watch, pacer, grace) for gate in used]
-    holds = current_holds(connection, tables, grace) if gates else set()
+    needs_holds = any(gate is not Throttles for gate in used)
+    holds = current_holds(connection, tables, grace) if needs_holds else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import heapq
 import math
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -20,8 +20,9 @@ from .._jobs.throttles import Throttle
 from .pacing import PATIENCE, LastRound, Timing
 from .permits import AHEAD_OF_WAITERS
 from .precedence import QueueOrder, TurnsSoFar
+from .throttle_rows import digest_of
 
-__all__ = ["Alarm", "Pacer", "Viewpoint"]
+__all__ = ["MAX_PER_ROUND", "Alarm", "Pacer", "ServedQueues", "Viewpoint"]
 
 RING_AGAIN = 1.0  # seconds, if the round fails or the worker has no free slot for it
 MAX_PER_ROUND = 50  # throttles in one transaction
@@ -40,6 +41,8 @@ class Alarm(NamedTuple):
     """It does not replace an alarm that is up to date, and wakes no job while another worker does that."""
     missed: int = 0
     """How often a backup has found that a permit was taken although no other waiter was woken."""
+    rests: bool = False
+    """The woken job stays unclaimed. The alarm rings seldom, because the repair notices when that ends."""
 
 
 class Viewpoint(NamedTuple):
@@ -50,10 +53,25 @@ class Viewpoint(NamedTuple):
     worker: str | None
     """None in the testing kit, where only the repair wakes jobs."""
     queues: QueueOrder
+    paused: Callable[[], Set[str]]
     declared: Callable[[], Iterable[Throttle]]
     """The throttles in its code. One with a key function has only its kind as its key."""
     wake: Callable[[], object]
     """Tells the claimer that `next_at` has changed."""
+
+
+class ServedQueues:
+    """
+    The queues from which a worker claims at present. It contains their digests, because a pace has no names.
+    """
+
+    def __init__(self, viewpoint: Viewpoint | None) -> None:
+        self._has_all = viewpoint is not None and not viewpoint.queues.names
+        self._named = set(map(digest_of, viewpoint.queues.names if viewpoint else ()))
+        self._paused = set(map(digest_of, viewpoint.paused() if viewpoint else ()))
+
+    def __contains__(self, digest: str) -> bool:
+        return (self._has_all or digest in self._named) and digest not in self._paused
 
 
 class Pacer:
@@ -91,6 +109,13 @@ class Pacer:
     def alarm_of(self, key: str) -> Alarm | None:
         found = self._alarms.get(key)
         return found[1] if found else None
+
+    def length_of_rest(self) -> float:
+        """
+        The seconds between two rounds for a list that rests. All such lists together cost no more than one.
+        """
+        with self._lock:
+            return PATIENCE * max(sum(alarm.rests for _, alarm in self._alarms.values()), 1)
 
     def ring(self, now: float) -> set[str]:
         """
@@ -131,6 +156,8 @@ class Pacer:
                 is_current |= known is not None and now - known.last.at < PATIENCE
                 if not (alarm.is_backup and is_current):
                     self._schedule(alarm, (now if began is None else began) + alarm.delay)
+                elif known is not None and known.rests:  # the new waiter may be more urgent than the woken job
+                    self._schedule(known._replace(rests=False), now + alarm.delay)
             self.next_at = self._times[0][0] if self._times else math.inf
         if self.next_at < before:
             self.viewpoint.wake()
@@ -150,13 +177,8 @@ class Pacer:
         if met:
             self._met = met | self._met if len(self._met) < MAX_MET else met
 
-    def serves(self, name: str, queue: str) -> bool:
-        """
-        Whether this worker would run such a job.
-        """
-        names = self.queues.names
-        is_served = self.viewpoint is not None and (not names or queue in names)
-        return is_served and self.registry.knows(name)
+    def served_queues(self) -> ServedQueues:
+        return ServedQueues(self.viewpoint)
 
     def doubts(self, waits: Mapping[Throttle, float]) -> set[Throttle]:
         """

@@ -4,6 +4,8 @@ When the waiters of a throttle are woken, and how many. These rules read no cloc
 Waiters are woken shortly before their permits, so the choice among them is made at the last moment. They take their
 permits themselves when they start. Some never do: middleware may skip them, their queue may be paused, or a deploy may
 have removed the limit. While permits go unused, more and more waiters are woken.
+
+But if a woken job stays unclaimed, the next one of its queue would too. Then no more are woken, and the list *rests*.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ LEAD = 0.05  # jobs are woken at least so long before their first permit
 MIN_PAUSE = 0.05  # between two rounds
 MAX_ROUND = 0.1  # for a slower round jobs would be woken too early to reserve their permits
 PATIENCE = 0.5  # a woken job has so long to take its permit
+REST_AFTER = 2.0  # about as long as the repair takes to end a rest
 BACKUP_DELAY = 0.25  # after which a worker that has parked a job makes sure that another one wakes the waiters
 
 GROWTH = 4  # each round wakes so many times more jobs while no permit is taken
@@ -108,6 +111,7 @@ class Step(NamedTuple):
     again_in: float
     """Seconds from the start of this round."""
     covered: datetime | None = None
+    rests: bool = False
 
 
 def seconds_to_wait(throttle: Throttle, planned: datetime, moment: datetime) -> float:
@@ -143,7 +147,7 @@ def next_step(
         return Step(0, wait if is_breaker else wait - timing.lead)
     since = now - last.at
     if woken is Woken.UNCLAIMED and not pace.has_several_queues:  # no slot is free, for any of the waiters
-        return Step(0, min(max(since / GROWTH, MIN_PAUSE), PATIENCE))
+        return Step(0, min(max(since / GROWTH, MIN_PAUSE), PATIENCE), rests=since > REST_AFTER)
     if is_breaker and is_due:
         return Step(MAX_WOKEN, MIN_PAUSE)
 

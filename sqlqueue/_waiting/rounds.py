@@ -4,7 +4,7 @@ A round: one transaction chooses the waiters for the next permits of some thrott
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
@@ -17,13 +17,13 @@ from .._database.controls import list_controls, paused_queues
 from .._database.schema import Query, Tables, built_once
 from .._driver.states import has_lease, is_parked, waits_for
 from .._jobs.throttles import Throttle
-from .pacer import Alarm, Pacer
+from .pacer import Alarm, Pacer, ServedQueues
 from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Woken, next_step, seconds_to_wait
 from .precedence import Precedence
-from .throttle_rows import Pace, key_of_list, list_of, read_planned
+from .throttle_rows import Pace, digest_of, key_of_list, list_of, read_planned
 from .waiting_lists import WaitingLists
 
-__all__ = ["Decision", "Round", "doubted_throttles"]
+__all__ = ["Decision", "Round", "doubted_throttles", "read_woken"]
 
 LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether a deploy has changed anything
 
@@ -67,7 +67,7 @@ class Round:
                 ours[key] = pace
         planned = read_planned(self._connection, self._tables, ours, self._pacer.worker)
         doubted = doubted_throttles(self._pacer, ours, planned, self._moment) if is_repair else set()
-        jobs = self._read_jobs({pace.woken for pace in ours.values() if pace.woken is not None})
+        jobs = read_woken(self._connection, self._tables, ours.values())
         decisions = {}
         for key, pace in ours.items():
             alarm = alarms.get(key) or Alarm(pace.throttle, 0.0, pace.woken)
@@ -84,20 +84,21 @@ class Round:
         """
         throttle = pace.throttle
         heads = self._lists.first(list_of(throttle.key), 1, pace.floor)
-        own = alarm._replace(throttle=throttle, woken=pace.woken, is_backup=False)
+        own = alarm._replace(throttle=throttle, woken=pace.woken, is_backup=False, rests=False)
         if not heads:
             # A doubt has to last until the job that was woken for it has asked.
             is_awaited = pace.is_doubted and last is not None and (last.is_due or last.has_lease)
             return Decision(pace, own._replace(delay=PATIENCE) if is_awaited else None)
         (head,) = heads
-        is_served = self._pacer.serves(head.name, head.queue)
+        is_served = digest_of(str(head.queue)) in self._served
         if throttle.is_per_worker:
             if not is_served:
                 return Decision(pace, None)
             if self._room is None and self._pacer.worker is not None:  # see `Pacer.for_claim`
                 return Decision(pace, own._replace(delay=0.0))
         elif is_doubted:
-            pace = replace(pace, is_doubted=pace.is_doubted or is_served)
+            would_run = is_served and self._pacer.registry.knows(head.name)
+            pace = replace(pace, is_doubted=pace.is_doubted or would_run)
         elif alarm.is_backup and (later := _stand_by(alarm, pace, planned, self._moment)) is not None:
             return Decision(pace, later)
 
@@ -105,6 +106,8 @@ class Round:
         step = next_step(
             pace, planned, self._moment, _state_of(last, head), last=alarm.last, now=now, timing=self._pacer.timing
         )
+        if step.rests and not throttle.is_per_worker:  # the repair does not know what each worker has woken
+            return Decision(pace, own._replace(delay=self._length_of_rest, rests=True) if is_served else None)
         permits = step.permits
         covered = step.covered
         own = own._replace(delay=step.again_in)
@@ -140,22 +143,36 @@ class Round:
         )
 
     @cached_property
+    def _served(self) -> ServedQueues:
+        return self._pacer.served_queues()
+
+    @cached_property
+    def _length_of_rest(self) -> float:
+        return self._pacer.length_of_rest()
+
+    @cached_property
     def _paused(self) -> Set[str]:
         return paused_queues(list_controls(self._connection, self._tables))
 
-    def _read_jobs(self, ids: Set[int]) -> dict[int, sa.Row[Any]]:
-        query = _jobs(self._tables, database_of(self._connection.dialect))
-        groups = in_groups(sorted(ids))
-        return {row.id: row for group in groups for row in self._connection.execute(query, {"ids": group}).all()}
+
+def read_woken(connection: sa.Connection, tables: Tables, paces: Iterable[Pace]) -> dict[int, sa.Row[Any]]:
+    """
+    By id, the jobs that were woken last, as far as they still exist.
+    """
+    query = _jobs(tables, database_of(connection.dialect))
+    groups = in_groups(sorted({pace.woken for pace in paces if pace.woken is not None}))
+    return {row.id: row for group in groups for row in connection.execute(query, {"ids": group}).all()}
 
 
 def doubted_throttles(
     pacer: Pacer, paces: Mapping[str, Pace], planned: Mapping[str, datetime], moment: datetime
 ) -> set[Throttle]:
     """
-    The shared throttles with a long wait that this worker's code does not explain.
+    The shared throttles of this worker's queues with a long wait that its code does not explain.
     """
-    shared = {key: pace.throttle for key, pace in paces.items() if not pace.throttle.is_per_worker}
+    served = pacer.served_queues()
+    ours = {key: pace for key, pace in paces.items() if pace.has_several_queues or pace.queue in served}
+    shared = {key: pace.throttle for key, pace in ours.items() if not pace.throttle.is_per_worker}
     waits = {throttle: seconds_to_wait(throttle, planned[key], moment) for key, throttle in shared.items()}
     return pacer.doubts({throttle: wait for throttle, wait in waits.items() if wait > LONG_WAIT})
 
@@ -177,8 +194,8 @@ def _stand_by(alarm: Alarm, pace: Pace, planned: datetime, moment: datetime) -> 
 def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> Woken:
     if woken is None:
         return Woken.ENDED
-    if woken.is_due:  # a more urgent job may get a slot although that one does not
-        return Woken.UNCLAIMED if woken.priority >= head.priority else Woken.UNDER_WAY
+    if woken.is_due:  # a more urgent job, or one of another queue, may get a slot although that one does not
+        return Woken.UNCLAIMED if woken.priority >= head.priority and woken.queue == head.queue else Woken.UNDER_WAY
     is_back = woken.is_parked and key_of_list(woken.holder) is not None
     return Woken.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else Woken.ENDED
 
@@ -188,4 +205,4 @@ def _jobs(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs
     states = (jobs.c.available_at <= now()).label("is_due"), is_parked(jobs).label("is_parked")
     query = sa.select(jobs.c.id, jobs.c.priority, waits_for(jobs).label("holder"), has_lease(jobs).label("has_lease"))
-    return by_primary_key(query.add_columns(*states).where(database.among(jobs.c.id)), jobs)
+    return by_primary_key(query.add_columns(jobs.c.queue, *states).where(database.among(jobs.c.id)), jobs)

@@ -35,6 +35,7 @@ __all__ = [
     "THROTTLE",
     "Pace",
     "all_paces",
+    "digest_of",
     "key_of_list",
     "list_of",
     "lock_state",
@@ -182,7 +183,7 @@ class Pace:
 
     @classmethod
     def begin(cls, throttle: Throttle, job: Delivery) -> Pace:
-        return cls(throttle, _digest(job.queue), _digest(job.fair_key or ""))
+        return cls(throttle, digest_of(job.queue), digest_of(job.fair_key or ""))
 
     @classmethod
     def from_text(cls, key: str, text: str) -> Pace:
@@ -215,7 +216,10 @@ class Pace:
         return row | {"expires_at": PACE_EXPIRY}
 
 
-def _digest(text: str) -> str:
+def digest_of(text: str) -> str:
+    """
+    A queue or a fair key as a pace stores it.
+    """
     return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, in_groups
+from .._database import in_groups
 from .._database.schema import EARLIEST, Query, Tables
 from .._driver.states import Reservation
 from .._jobs.delivery import Delivery
@@ -19,8 +19,8 @@ from .._jobs.throttles import BREAKER, Throttle
 from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS
 from .pacer import Alarm, Pacer
-from .pacing import BACKUP_DELAY, is_near, seconds_to_wait
-from .rounds import Round, doubted_throttles
+from .pacing import BACKUP_DELAY, seconds_to_wait
+from .rounds import Round
 from .snapshots import SnapshotWatch
 from .throttle_rows import (
     THROTTLE,
@@ -29,10 +29,10 @@ from .throttle_rows import (
     key_of_list,
     list_of,
     pace_key,
-    paces_in,
     read_paces,
     read_planned,
 )
+from .throttle_stalls import stalled_throttles
 from .waiting_lists import WaitingLists
 
 __all__ = ["Throttles"]
@@ -175,25 +175,9 @@ class Throttles(Gate):
         return tables.keys, WaitingLists.lock_rows([list_of(key) for key in keys])
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
-        """
-        The throttles that have a permit, those that this worker doubts, and its own rates for which it has no alarm.
-        """
-        pacer = self._pacer
-        if pacer is None:
+        if self._pacer is None:
             return {}
-        paces, moment = paces_in(self._connection.execute(all_paces(self._tables)).all(), self._journal)
-        planned = read_planned(self._connection, self._tables, paces, pacer.worker)
-        doubted = doubted_throttles(pacer, paces, planned, moment)
-        found = {}
-        for key, pace in paces.items():
-            throttle = pace.throttle
-            if throttle.is_per_worker and (pacer.viewpoint is None or (pacer.worker and pacer.alarm_of(key))):
-                continue
-            if throttle in doubted or is_near(throttle, seconds_to_wait(throttle, planned[key], moment), pacer.timing):
-                found[key] = pace.woken or 0
-            if len(found) == MAX_IDS_PER_STATEMENT:
-                break
-        return found
+        return stalled_throttles(self._connection, self._tables, self._journal, self._pacer)
 
     @staticmethod
     def name_of(awaited: str | None) -> str | None:

@@ -16,6 +16,7 @@ from .pulse import Pulse
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
 REPAIR_EVERY = 1.0
+MAX_PER_RUN = 500  # keys, so that thousands do not delay the other maintenance
 
 
 @dataclass(eq=False)
@@ -32,6 +33,8 @@ class Repairer:
     def __post_init__(self) -> None:
         self._sightings: dict[tuple[Key, int], int] = {}
         """How often each stall has been seen in the same state."""
+        self._stalled: list[Key] = []
+        """The keys from the last search that are still to be repaired."""
         self._budget = Budget(self._clock)
         self._last_run = self._clock()
 
@@ -46,18 +49,30 @@ class Repairer:
         """
         Search for stalls, and repair those that persist.
 
-        Returns the seconds until the next run if the search was slow: it reads every order key and limit in use.
+        Returns the seconds until the next run if stalls are left, or if the search was slow: it reads every key in use.
         """
+        stalled = self._stalled or self._search()
+        self._stalled = stalled[MAX_PER_RUN:]
+        if self._repairs.repair(stalled[:MAX_PER_RUN]):
+            self._wake()
+        if self._stalled:
+            return 0.0
+        pause = self._budget.pause("stalls")
+        return pause if pause > REPAIR_EVERY else None
+
+    def run_at_start(self) -> None:
+        """
+        Repair stalls at first sight, for a worker that may not stay long enough to see them twice.
+        """
+        self._repairs.repair(list(self._repairs.find_stalls())[:MAX_PER_RUN])
+
+    def _search(self) -> list[Key]:
         began = self._clock()
         stalls = self._repairs.watch(searches=self._has_to_search(began))
         self._last_run = began
         self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in stalls.items()}
         self._budget.spend("stalls", self._clock() - began)
-        stalled = [key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]
-        if self._repairs.repair(stalled):
-            self._wake()
-        pause = self._budget.pause("stalls")
-        return pause if pause > REPAIR_EVERY else None
+        return [key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]
 
     def _has_to_search(self, now: float) -> bool:
         """

@@ -108,7 +108,7 @@ class Services:
         host.grace = grace.seconds
         declared = partial(declared_throttles, registry)
         queues = QueueOrder(settings.queues, settings.weights)
-        consumer.pacer.viewpoint = Viewpoint(host.worker, queues, declared, wakeup.set)
+        consumer.pacer.viewpoint = Viewpoint(host.worker, queues, lambda: consumer.finder.paused, declared, wakeup.set)
         marker = StartMarker(database, environment.new_lock())
         self.slots = slots = Slots(
             settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker
@@ -143,6 +143,7 @@ class Services:
         self.chores = Maintenance(database, in_flight, pulse, clock, grace.seconds)
         self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
         repairer = Repairer(consumer.repairs, pulse, clock, wakeup.set)
+        self._repairer = repairer
         held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
         self.vanished = VanishedWorkers(settings.name, database, clock, held_up, grace.seconds_for_outages)
         self._make_loops(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
@@ -206,6 +207,8 @@ class Services:
         wake = self.claimer.wakeup.set
         try:
             self._fire_schedules()  # before the first claim, which may be the last with stop_when_empty
+            if settings.max_jobs is not None or settings.stop_when_empty:
+                self.maintenance.attempt("repair", self._repairer.run_at_start)
             with (
                 pushes.subscribe(settings.queues, wake) if settings.notify else contextlib.nullcontext(),
                 entering(library.claiming() for library in self._parts.registry.libraries),

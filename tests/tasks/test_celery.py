@@ -367,6 +367,25 @@ def test_a_rate_limit_holds_tasks_back_without_using_them_up(app, queue):
     assert [result.get(timeout=1) for result in results] == [2, 4]
 
 
+def test_the_waiting_tasks_of_an_old_name_fail_like_other_unknown_tasks(app, make_app, queue, engine, caplog):
+    task = app.task(name="old", rate_limit="1/h")(add)
+    for number in range(10):
+        task.delay(number, 1)
+    assert queue.drain().counts == {"done": 1, "released": 9}
+    deployed = Queue(engine)
+    renamed = make_app()
+    attach(renamed, deployed)
+    renamed.task(name="new", rate_limit="1/h")(add)
+    with deployed, SteppedWorker(deployed, name="a") as first, SteppedWorker(deployed, name="b") as second:
+        for _ in range(5):
+            first.advance(5)
+            second.advance(5)
+            assert not queue.find(state="blocked")
+            Clock(queue).advance(hours=1)
+    assert queue.failed.count() == 9
+    assert "NotRegistered" in caplog.text
+
+
 def test_each_worker_has_the_whole_rate_and_the_tasks_keep_their_order(app, queue):
     started = []
     task = app.task(name="note", rate_limit="1/h")(lambda number: started.append(number))

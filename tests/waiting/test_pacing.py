@@ -24,7 +24,7 @@ def step(planned, *, now=0.0, woken="ENDED", last=None, round=0.0):
 @pytest.mark.parametrize(("round", "permits", "lead"), [(0.001, 11, 0.05), (0.06, 22, 0.12), (10, 36, 0.2)])
 def test_a_worker_with_slow_rounds_wakes_jobs_earlier(round, permits, lead):
     assert step(0, round=round).permits == pytest.approx(permits, abs=1)
-    assert step(1, round=round) == (0, pytest.approx(1 - lead), None)
+    assert step(1, round=round) == pacing.Step(0, pytest.approx(1 - lead))
 
 
 def test_the_timing_follows_the_rounds_but_not_a_single_stall():

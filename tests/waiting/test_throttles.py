@@ -7,7 +7,6 @@ The rates are slow, so that only the time which a test lets pass counts. The sim
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import ExitStack
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -21,85 +20,9 @@ from tests.support.internals import RateOfEachWorker, Repairs, asking, own_datab
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import jobs_in, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
+from tests.waiting.deploys import HOUR, hourly, labels
 
 pytestmark = pytest.mark.sampled
-
-HOUR = 3600
-
-
-def hourly(count=1, **options):
-    return RateLimited(count, per=HOUR, **options)
-
-
-class Fleet:
-    """Deploys of one application on one database. `started` has the labels of the jobs whose handlers were called."""
-
-    def __init__(self, queue, url, stack):
-        self.queue, self.started, self.workers = queue, [], []
-        self._url, self.stack = url, stack
-
-    def deploy(self, *middleware, queues=None, others=(), **options):
-        """Start a worker whose job "job" has this middleware. `others` has that of further jobs, by name."""
-        queue = self.stack.enter_context(Queue(self._url))
-
-        def job(label: str):
-            self.started.append(label)
-            if label == "broken":
-                raise ConnectionError
-
-        for name, layers in {"job": middleware, **dict(others)}.items():
-            queue.job(name=name, middleware=list(layers), **options)(job)
-        worker = SteppedWorker(queue, queues, name=f"worker-{len(self.started)}-{id(queue)}")
-        self.workers.append(worker.__enter__())
-        return worker
-
-    def stop(self, worker):
-        self.workers.remove(worker)
-        worker.__exit__(None)
-
-    def push(self, *labels, name="job", **options):
-        with self.queue.begin() as session:
-            return [self.queue.push_named(session, name, {"label": label}, **options).id for label in labels]
-
-    def work(self, seconds=0.3):
-        """Returns the jobs that start while so much time passes for the workers, and none for the database."""
-        before = len(self.started)
-        for _ in range(max(round(seconds / 0.3), 1)):
-            for worker in self.workers:
-                worker.advance(0.3)
-        return self.started[before:]
-
-    def wait(self, seconds=HOUR):
-        """Let time pass for everybody. No repair runs, so the jobs that are returned were woken by an alarm."""
-        Clock(self.queue).advance(seconds)
-        for worker in self.workers:
-            worker.now += seconds
-            worker.stalled |= {"maintenance", "heartbeat"}
-        return self.work()
-
-    def repair(self):
-        """Five seconds in which the workers repair. Returns the jobs that start."""
-        for worker in self.workers:
-            worker.stalled -= {"maintenance"}
-        return self.work(5)
-
-    def state(self, id):
-        job = self.queue.lookup(id)
-        return job.state, job.attempts
-
-
-@pytest.fixture
-def fleet(queue, database, monkeypatch):
-    monkeypatch.setattr(asking, "MAX_REMEMBERED", 0)  # it goes by the real clock
-    with ExitStack() as stack:
-        fleet = Fleet(queue, database.url, stack)
-        yield fleet
-        for worker in list(fleet.workers):
-            fleet.stop(worker)
-
-
-def labels(prefix, count):
-    return [f"{prefix}{number}" for number in range(count)]
 
 
 # --- whose turn it is
