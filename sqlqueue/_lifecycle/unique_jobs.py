@@ -32,6 +32,7 @@ from .._unique.taking import (
     own_keys,
     policy_columns,
     reserve_keys,
+    take_over,
     taken_among,
     taken_by_now,
     transfer_key,
@@ -59,6 +60,8 @@ def insert_unique_job(
     """
     Write a job and its unique key. If another job holds the key, write nothing, or replace that job if it still waits.
 
+    A job that has missed its deadline before it started loses its key. Its row stays until a claim ends it.
+
     The key is written first. So the insert waits only for open transactions with the same key, its answer is newer than
     any snapshot, and a duplicate uses no id.
     """
@@ -73,9 +76,12 @@ def insert_unique_job(
     owner = find_owner(connection, tables, key, exclusive=policy.locks_exclusively(connection))
     if owner.present and policy.replaces:
         return _replace(connection, tables, job, wakes, owner)
-    if owner.alive:
+    if owner.alive and not owner.overdue:
         return Pushed(owner.job_id or 0, created=False)
-    id = insert_job(connection, tables, job, wakes, key, membership=membership)
+    replaces = _jobs_to_wait_for(connection, tables, owner)
+    id = insert_job(connection, tables, job, wakes, key, membership=membership, replaces=replaces)
+    if owner.overdue:
+        take_over(connection, tables, owner)
     own_keys(connection, tables, [(key, id, policy)])
     return Pushed(id, created=True)
 
@@ -160,11 +166,14 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
 def _jobs_to_wait_for(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> tuple[int, ...]:
     """
     The owner of a key, and the jobs that it may have to wait for itself. It could be deleted before those have ended.
+
+    An overdue owner is left out, as it will not run.
     """
     if owner.job_id is None or owner.mark == UNTIL_STARTED:  # such a job may run beside the next one
         return ()
     old = read_old_job(connection, tables, owner.job_id)
-    return (owner.job_id, *(old.replaces if old else ()))[:MAX_REPLACED]
+    earlier = old.replaces if old else ()
+    return earlier if owner.overdue else (owner.job_id, *earlier)[:MAX_REPLACED]
 
 
 def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> OldJob | None:

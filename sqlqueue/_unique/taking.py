@@ -19,6 +19,7 @@ from .._database import after, database_of, in_groups, microseconds, now
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.dialects.turnstile import Turnstile, turnstile_for
 from .._database.schema import Query, Tables, built_once
+from .._driver.insert import read_old_job
 from .._driver.states import is_unstarted
 from .._jobs.options import PushOptions
 from ..errors import LockTimeout
@@ -37,6 +38,7 @@ __all__ = [
     "reserve_keys",
     "take_back_key",
     "take_once",
+    "take_over",
     "taken_among",
     "taken_by_now",
     "transfer_key",
@@ -106,6 +108,8 @@ class KeyOwner:
     kept: bool = False
     """The key is taken for a time, whether the job exists or not."""
     mark: str | None = None
+    overdue: bool = False
+    """The job is unstarted and past its deadline, and the key is not kept. The caller may `take_over` the key."""
 
     @property
     def alive(self) -> bool:
@@ -160,13 +164,25 @@ def _take_key(
             return KeyOwner(key)
         if (owner := _read_key(connection, tables, key, exclusive)) is None:
             continue  # the key has changed between the statements
+        if owner.overdue and not exclusive and database.locks_duplicates:
+            # Make the lock exclusive inside the turnstile, before the next push can share it.
+            database.insert_or_lock(connection, tables.keys, {"key": key})
         if owner.present and owner.mark == UNTIL_STARTED and database.has_local_locks(connection):
             _hold_back(connection, tables, owner)
         if owner.alive or (exclusive and owner.job_id is None):
             return owner
-        if connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount:
+        if take_over(connection, tables, owner):
             return KeyOwner(key)
     raise LockTimeout(f"the unique key changed its owner {KEY_ROUNDS} times in a row; nothing was written, push again")
+
+
+def take_over(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> bool:
+    """
+    Take a key from its owner, for `own_keys`. Returns False if it has another owner by now.
+
+    That cannot happen to an overdue owner, whose key `find_owner` has locked.
+    """
+    return connection.execute(_take_over(tables), {"taken": owner.key, "old": owner.job_id or 0}).rowcount > 0
 
 
 def _hold_back(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> None:
@@ -184,13 +200,28 @@ def _held_back_by(connection: sa.Connection) -> set[int]:
 
 def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
     """
-    Return a key to a retried job, if `unique_for` has kept it for that job.
+    Return a key to a retried job, if `unique_for` has kept it for that job or an overdue job holds it.
+
+    Call it after `reserve_keys`.
     """
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
+    if seen is not None and seen.overdue:
+        return _take_from_overdue(connection, tables, key, job_id, policy)
     if seen is None or seen.job_id != job_id or seen.waiting is not None:
         return False
     values = {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}
     return connection.execute(_transferring(tables), values).rowcount == 1
+
+
+def _take_from_overdue(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
+    owner = _read_key(connection, tables, key, exclusive=False)
+    if owner is None or owner.job_id is None or not owner.overdue:
+        return False
+    old = read_old_job(connection, tables, owner.job_id)
+    if old is not None and old.replaces:  # the next push learns from this job which running ones it has to wait for
+        return False
+    transfer_key(connection, tables, owner, job_id, policy)
+    return True
 
 
 def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int | None, KeyPolicy]]) -> None:
@@ -235,9 +266,13 @@ def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str
     """
     Like `taken_among`, but also sees commits that are newer than the caller's snapshot. Locks and writes no key.
     """
-    if keys and (has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)):
+    if keys and _misses_commits(connection):
         return read_fresh(connection, lambda other: taken_among(other, tables, keys)) or set()
     return taken_among(connection, tables, keys)
+
+
+def _misses_commits(connection: sa.Connection) -> bool:
+    return has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)
 
 
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
@@ -275,6 +310,8 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, exclusive: bo
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
     if seen is None:
         return None
+    if seen.overdue and not seen.kept:  # an open transaction may be replacing the job, with a new deadline
+        return _read_locked(connection, tables, key, exclusive=True)
     owner = KeyOwner(key, seen.job_id, seen.waiting is not None, bool(seen.waiting), bool(seen.kept), seen.owner)
     if not owner.present or owner.mark != UNTIL_STARTED or not database.locks_rows:
         return owner
@@ -302,18 +339,41 @@ def _read_locked(connection: sa.Connection, tables: Tables, key: str, exclusive:
         seen = None  # a snapshot shows what its own transaction has written, so it shows this key without its job
     gone = locked.owner == ENDED or (seen is not None and seen.job_id == locked.job_id and seen.waiting is None)
     waiting = seen is None or seen.job_id != locked.job_id or bool(seen.waiting)
-    return KeyOwner(key, locked.job_id, not gone, waiting, bool(locked.kept), locked.owner)
+    seems_overdue = seen is not None and seen.job_id == locked.job_id and bool(seen.overdue)
+    overdue = seems_overdue and not locked.kept and _is_still_overdue(connection, tables, key, locked.job_id)
+    return KeyOwner(key, locked.job_id, not gone, waiting, bool(locked.kept), locked.owner, overdue)
+
+
+def _is_still_overdue(connection: sa.Connection, tables: Tables, key: str, job_id: int) -> bool:
+    """
+    Whether a job that the caller's snapshot shows as overdue has not been claimed or replaced since. False if unknown.
+
+    The lock on the key keeps replacements out. The job is not locked, which would take the UPDATE privilege. A claim
+    that is still uncommitted does no harm, because a worker checks the deadline again before it starts a job.
+    """
+    if not _misses_commits(connection):
+        return True
+    jobs = tables.jobs.c
+    # The second connection finds no row for a job that the caller has pushed itself.
+    live = sa.select(jobs.id).where(jobs.id == job_id, jobs.unique_key == key, ~_is_overdue(tables))
+    return bool(read_fresh(connection, lambda other: other.scalar(live) is None))
+
+
+def _is_overdue(tables: Tables) -> sa.ColumnElement[bool]:
+    deadline = tables.jobs.c.deadline
+    return sa.and_(deadline.is_not(None), deadline <= now(), is_unstarted(tables.jobs))
 
 
 @built_once
 def _look(tables: Tables) -> Query:
     keys = tables.keys.c
     jobs = tables.jobs.c
+    is_owner = (jobs.id == keys.job_id) & (jobs.unique_key == keys.key)
     # NULL if the job is gone. Not a join, for which PostgreSQL reads all jobs if it last counted none.
-    has_not_started = is_unstarted(tables.jobs)
-    waiting = sa.select(has_not_started).where(jobs.id == keys.job_id, jobs.unique_key == keys.key).scalar_subquery()
+    waiting = sa.select(is_unstarted(tables.jobs)).where(is_owner).scalar_subquery()
+    overdue = sa.select(_is_overdue(tables)).where(is_owner).scalar_subquery()
     return (
-        sa.select(keys.job_id, keys.owner, waiting.label("waiting"), kept(tables))
+        sa.select(keys.job_id, keys.owner, waiting.label("waiting"), overdue.label("overdue"), kept(tables))
         .where(keys.key == sa.bindparam("taken"))
         # Prefer our own row to the former owner's, which an old snapshot still shows. See `_own_key`.
         .order_by(keys.job_id.desc())
