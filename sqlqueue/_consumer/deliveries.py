@@ -178,11 +178,13 @@ class Deliveries:
 
     def _settle(self, operation: str, delivery: Delivery, outcome: Outcome, report: RunReport = NO_REPORT) -> None:
         until = self._clock() + DEFAULT_LEASE / 6
+        group = [Settlement(delivery, outcome, report)]
+        replaceable = {delivery.id} if delivery.unique else set()
         while True:
-            results = self.consumer.writer.settle([Settlement(delivery, outcome, report)], worker=host_name())
+            results = self.consumer.writer.settle(group, worker=host_name(), replaceable=replaceable)
             if results.settled:
                 self.follow_up(FollowUp(results.batches))
-                self._listeners.emit_outcome(delivery, host_name(), outcome)
+                self._listeners.emit_outcome(delivery, host_name(), results.replaced.get(delivery.id, outcome))
                 return
             if results.stale:
                 self._listeners.emit_outcome(delivery, host_name(), outcome, lost=True)

@@ -4,7 +4,7 @@ Writes the outcome of each delivery exactly once, even if a COMMIT gets no answe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,7 +17,7 @@ from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
 from .._driver.settle import complete_one
 from .._jobs.delivery import Delivery
-from .._jobs.outcomes import RETURNED
+from .._jobs.outcomes import RETURNED, Outcome
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition, needs_row
 from .._telemetry.event_bus import Listeners
@@ -56,8 +56,12 @@ class OutcomeWriter:
     def __post_init__(self) -> None:
         self._lost_claims: list[tuple[float, list[Settlement]]] = self._database.lost_claims
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
-        self._maybe_applied: dict[tuple[int, str], None] = {}
-        """Leases whose settlement got no answer to its COMMIT. If such a job is gone, that COMMIT may be the reason."""
+        self._maybe_applied: dict[tuple[int, str], Outcome | None] = {}
+        """
+        Leases whose settlement got no answer to its COMMIT. If such a job is gone, that COMMIT may be the reason.
+
+        The value is the outcome of a job that was discarded as replaced.
+        """
 
     def settle(
         self,
@@ -66,6 +70,7 @@ class OutcomeWriter:
         worker: str,
         is_last_try: bool = False,
         handover: ClaimRequest | None = None,
+        replaceable: Set[int] = frozenset(),
     ) -> Results:
         """
         Settle deliveries, at most one of each job.
@@ -75,12 +80,13 @@ class OutcomeWriter:
         Args:
             is_last_try: let jobs end although their unique keys are locked elsewhere.
             handover: also lease jobs that have waited for these.
+            replaceable: the ids of unique jobs that end if they have been replaced. The caller has to report that.
         """
         results = Results()
         for start in range(0, len(group), MAX_IDS_PER_STATEMENT):
             part = group[start : start + MAX_IDS_PER_STATEMENT]
             try:
-                found = self._settle(part, worker, is_last_try=is_last_try, handover=handover)
+                found = self._settle(part, worker, replaceable, is_last_try=is_last_try, handover=handover)
             except Exception:
                 if not start:
                     raise
@@ -126,24 +132,37 @@ class OutcomeWriter:
         return self._database.read(ask, autocommit=True)
 
     def _settle(
-        self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None
+        self,
+        group: Sequence[Settlement],
+        worker: str,
+        replaceable: Set[int],
+        *,
+        is_last_try: bool,
+        handover: ClaimRequest | None,
     ) -> Results:
         maybe_applied = self._maybe_applied
         claims: list[Claim] = []
+        results = Results()
 
         def note() -> None:
-            maybe_applied.update(dict.fromkeys((job.id, job.token) for job, _, _ in group))
+            for job, _, _ in group:
+                lease = (job.id, job.token)
+                maybe_applied[lease] = results.replaced.get(job.id) or maybe_applied.get(lease)
             while len(maybe_applied) > MAX_MAYBE_APPLIED:  # some never ask again
                 del maybe_applied[next(iter(maybe_applied))]
             if claims:
                 self.note_lost(claims[-1].admitted.deliveries)
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
-            repeated: set[int] = set()
+            nonlocal results
+            repeated: dict[int, Outcome | None] = {}
             if maybe_applied:
-                repeated = {job.id for job, _, _ in group if (job.id, job.token) in maybe_applied}
+                leases = [(job.id, job.token) for job, _, _ in group]
+                repeated = {id: maybe_applied.get((id, token)) for id, token in leases if (id, token) in maybe_applied}
             transition = self._transition(connection)
-            results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
+            results = settle(
+                transition, group, worker, repeated=repeated, replaceable=replaceable, is_last_try=is_last_try
+            )
             if handover is not None:
                 claim = Claim(transition, handover, self._clock)
                 claims.append(claim)
@@ -158,7 +177,8 @@ class OutcomeWriter:
         except Exception as error:
             if handover is None or not may_be_of_one_row(error):
                 raise
-            return self._settle(group, worker, is_last_try=is_last_try, handover=None)  # a successor may be the cause
+            # A successor may be the cause.
+            return self._settle(group, worker, replaceable, is_last_try=is_last_try, handover=None)
         if handover is not None:
             claims[-1].screening.report(self._listeners)
         results.batches = work.batches

@@ -7,7 +7,7 @@ it changes exactly the rows that it has locked. So two settlements never wait fo
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -21,12 +21,13 @@ from .._driver.states import held_ids, lock_leases, read_leases, returned_token
 from .._finished.attempts import append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
-from .._jobs.outcomes import Outcome, Status
+from .._jobs.outcomes import Outcome, Status, discard_as_replaced
 from .._lifecycle.findings import store_findings
 from .._lifecycle.rewriting import rewrite_rows
 from .._lifecycle.suspensions import suspension_delays
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
+from .._unique.freeing import lock_replaced
 from .._waiting.admission import Admission
 from .._waiting.gate import keys_of
 from .._waiting.holds import end_holds
@@ -67,6 +68,8 @@ class Results:
     stale: set[int] = field(default_factory=set)
     blocked: set[int] = field(default_factory=set)
     """Somebody else's open transaction holds the row or its key: try again."""
+    replaced: dict[int, Outcome] = field(default_factory=dict)
+    """What was written instead for settled jobs that had been replaced."""
     has_woken: bool = False
     """Some jobs are back at their old positions in the queue."""
     has_released: bool = False
@@ -80,6 +83,7 @@ class Results:
         self.settled |= other.settled
         self.stale |= other.stale
         self.blocked |= other.blocked
+        self.replaced |= other.replaced
         self.has_woken |= other.has_woken
         self.has_released |= other.has_released
         self.batches |= other.batches
@@ -91,7 +95,8 @@ def settle(
     group: Sequence[Settlement],
     worker: str,
     *,
-    repeated: Set[int] = frozenset(),
+    repeated: Mapping[int, Outcome | None] = {},
+    replaceable: Set[int] = frozenset(),
     is_last_try: bool = False,
 ) -> Results:
     """
@@ -101,7 +106,8 @@ def settle(
         worker: who has run them, for the failed table.
         is_last_try: let jobs end although their unique keys are locked elsewhere. Otherwise they would run again.
         repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as
-            such a try would have left it, the job counts as settled.
+            such a try would have left it, the job counts as settled. The values are that try's `Results.replaced`.
+        replaceable: the ids of unique jobs that end instead of returning to the queue, if they have been replaced.
     """
     connection = transition.connection
     tables = transition.tables
@@ -125,6 +131,9 @@ def settle(
     if marked := [delivery for delivery, _, _ in ours if delivery.is_marked]:
         set_marks(connection, tables, marked, marked=False)
     staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
+    if replaceable:
+        results.replaced = _end_replaced(transition, [job for job in staying if job.delivery.id in replaceable], worker)
+        staying = [settlement for settlement in staying if settlement.delivery.id not in results.replaced]
     endings = [Ending.of(job, outcome, worker, report) for job, outcome, report in ours if outcome.status in LEAVING]
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
     if marked:  # a blocked job stays leased, and its worker may still die
@@ -145,6 +154,27 @@ def settle(
     if staying:
         _give_up_slots(admission, staying)
     return results
+
+
+def _end_replaced(transition: Transition, staying: Sequence[Settlement], worker: str) -> dict[int, Outcome]:
+    """
+    Discard those of the jobs that were replaced while they were leased. Returns their new outcomes.
+    """
+    replacements = lock_replaced(transition.connection, transition.tables, [job.id for job, _, _ in staying])
+    outcomes = {}
+    endings = []
+    errors: dict[int, tuple[int, str | None, str]] = {}
+    for job, outcome, report in staying:
+        if job.id not in replacements:
+            continue
+        outcomes[job.id] = discard_as_replaced(outcome, replacements[job.id])
+        attempts = job.attempt - 1 if outcome.status is Status.RETURNED else None
+        endings.append(Ending.of(job, Outcome(Status.DISCARDED), worker, report)._replace(attempts=attempts))
+        if outcome.failure is not None:
+            errors[job.id] = job.attempt, worker, outcome.failure.last_error
+    append_errors(transition.connection, transition.tables, errors)
+    transition.remove(endings)  # none stays, because this transaction has locked their keys
+    return outcomes
 
 
 def _end_leases(
@@ -224,7 +254,11 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
 
 
 def _classify_unsettled(
-    connection: sa.Connection, tables: Tables, group: Sequence[Settlement], results: Results, repeated: Set[int]
+    connection: sa.Connection,
+    tables: Tables,
+    group: Sequence[Settlement],
+    results: Results,
+    repeated: Mapping[int, Outcome | None],
 ) -> list[Delivery]:
     """
     Find out why rows could not be locked as ours: they are locked, or stale, or an earlier try without an answer has
@@ -241,10 +275,14 @@ def _classify_unsettled(
     rest -= results.blocked
     for id in rest:
         delivery, outcome, _ = by_id[id]
-        if outcome.status is Status.FAILED:
+        is_gone = id not in stored_tokens and id not in failed
+        if is_gone and (discarded := repeated.get(id)) is not None:
+            results.replaced[id] = discarded
+            applied = True
+        elif outcome.status is Status.FAILED:
             applied = failed.get(id) == delivery.token
         elif outcome.status in LEAVING:
-            applied = id not in stored_tokens and id not in failed
+            applied = is_gone
         else:
             applied = stored_tokens.get(id) in (delivery.token, returned_token(delivery.token))
         if id in repeated and applied:

@@ -32,6 +32,7 @@ __all__ = [
     "Suspension",
     "Throttled",
     "cause_of",
+    "discard_as_replaced",
     "fail_if_too_late",
 ]
 
@@ -217,6 +218,18 @@ def cause_of(error: BaseException) -> BaseException:
         return error
     cause = error.__cause__ if error.__suppress_context__ else error.__context__
     return error if cause is None else cause
+
+
+def discard_as_replaced(outcome: Outcome, replacement: int) -> Outcome:
+    """
+    The outcome of a job that would have returned to the queue, had it not been replaced. It keeps the run's error.
+    """
+    note = f"replaced by job {replacement}"
+    if outcome.status is Status.RETRYING:
+        # A free retry has no failure. Its note names the error after the delay.
+        error = outcome.note.partition(": ")[2] if outcome.failure is None else one_line(outcome.failure.last_error)
+        note += f"; the attempt had failed with {error}"
+    return replace(outcome, status=Status.DISCARDED, note=note, delay=0.0, rewrite=None, wait=None, throttle=None)
 
 
 def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:

@@ -48,26 +48,31 @@ class OutcomeReporter:
             outcome = held.outcome
             if outcome is not None and held.delivery.id not in results.blocked:
                 is_written = outcome.committed or held.delivery.id in results.settled
-                if reports_all or not is_written or outcome.status in LEVELS:
-                    self._report(held, outcome, None if is_written else problem)
+                run_status = outcome.status
+                if held.delivery.id in results.replaced:
+                    outcome = results.replaced[held.delivery.id]
+                    held.outcome = outcome
+                if reports_all or not is_written or run_status in LEVELS:
+                    self._report(held, outcome, run_status, None if is_written else problem)
                 if outcome.error is not None:
                     # Its traceback refers to the job, and that cycle would wait for the garbage collector.
                     held.outcome = replace(outcome, error=None)
                 statuses.append((held, outcome.status if is_written else Status.LOST))
         self._in_flight.remove(statuses)
 
-    def _report(self, held: HeldJob, outcome: Outcome, problem: str | None) -> None:
+    def _report(self, held: HeldJob, outcome: Outcome, run_status: Status, problem: str | None) -> None:
         """
         Log how a job has ended, and emit its event.
 
         Args:
+            run_status: how the run has ended. It decides the level, so that the error of a replaced job is seen.
             problem: why the outcome is not written.
         """
         delivery = held.delivery
         if held.report.wait_reason == WAIT_REASONS[Fault.LOST_RUN] and held.findings.free_retries > 1:
             self.repeated_lock_timeouts += 1
         # Celery and Dramatiq log the errors of their tasks, and an error tracker would make a second event of our line.
-        level = logging.WARNING if held.report.has_told_library else LEVELS.get(outcome.status, logging.INFO)
+        level = logging.WARNING if held.report.has_told_library else LEVELS.get(run_status, logging.INFO)
         if problem is not None and held.lost_because == CANCELLED:
             problem = f"is not written: {CANCELLED}"
         if problem is not None:

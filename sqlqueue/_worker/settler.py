@@ -181,7 +181,7 @@ class Settler:
                 results.settled.add(group[0].delivery.id)
             elif settlements := self._settlements(group):
                 with self._outages.asking("settle"):
-                    results = self._write(settlements, is_last_try=is_last_try)
+                    results = self._write(settlements, self._replaceable(group), is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             self._emit(SettlementFailed, jobs=len(settlements or group))
             if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
@@ -234,6 +234,15 @@ class Settler:
                 settlements.append(settlement)
         return settlements
 
+    def _replaceable(self, group: list[HeldJob]) -> set[int]:
+        """
+        The ids of the unique jobs, except those whose handlers may still run: their replacements must not start yet.
+
+        A job is not in flight if it was claimed again while its earlier run goes on.
+        """
+        unique = [held for held in group if held.delivery.unique]
+        return {held.delivery.id for held in unique if not held.is_left_behind and held.lease in self._in_flight}
+
     def _ends_series(self, held: HeldJob) -> bool:
         if not self._series.may_continue(held):
             return self._series.is_current(held)
@@ -264,11 +273,12 @@ class Settler:
             if outcome.lacked_connection:
                 self._outages.lacks_connections = True
         self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
+        self._has_freed_jobs |= bool(results.replaced)
         is_urgent = has_keys or freeing > 0 or has_immediate_retry
         has_members = bool(results.batches) or self._settled.has_members
         self._settled = Settled(0, is_urgent, has_members, has_failures, all_had_steps)
 
-    def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
+    def _write(self, settlements: list[Settlement], replaceable: set[int], *, is_last_try: bool) -> Results:
         """
         Settle, and take the successors of the gated jobs in the same transaction if those were quick.
         """
@@ -277,7 +287,7 @@ class Settler:
         ending = len([job for job in holders if job.lead is not None])
         request = self._intake.successor_request(len(holders), ending) if may_hand_over(self._clock(), began) else None
         results = self._consumer.writer.settle(
-            settlements, worker=self._worker, is_last_try=is_last_try, handover=request
+            settlements, worker=self._worker, is_last_try=is_last_try, handover=request, replaceable=replaceable
         )
         for successor in results.successors:
             successor.handovers_began = began

@@ -122,8 +122,9 @@ class SteppedWorker:
             return [self._record(job, "before its transaction was committed") for job in jobs]
         if dies_now(self._queue, "before_settle", deliveries[0]):
             return [self._record(job, f"before it was settled as {job.outcome and job.outcome.status}") for job in jobs]
+        errors = [self._take_error(job) for job in jobs]  # first, as the settlement may discard a replaced job
         self._settle(jobs)
-        return [self._record(job) for job in jobs]
+        return [replace(self._record(job), error=error) for job, error in zip(jobs, errors, strict=True)]
 
     def _settle(self, jobs: Sequence[HeldJob]) -> None:
         settler = self.services.settler
@@ -134,10 +135,14 @@ class SteppedWorker:
                 id = min(job.delivery.id for job in self.services.in_flight.all())
                 raise LockTimeout(f"job {id} cannot be settled: another transaction holds its row or its unique key")
 
+    def _take_error(self, job: HeldJob) -> BaseException | None:
+        error = self.host.errors.pop(job, None)
+        return error if job.outcome is not None and job.outcome.status in (Status.FAILED, Status.RETRYING) else None
+
     def _record(self, job: HeldJob, death: str | None = None) -> JobRun:
         delivery = job.delivery
         outcome = job.outcome
-        error = self.host.errors.pop(job, None)
+        error = self._take_error(job)
         if death is not None or outcome is None:
             status = DIED
             note = death or ""
@@ -147,7 +152,6 @@ class SteppedWorker:
         else:
             status = outcome.status
             note = outcome.note
-        error = error if outcome is not None and outcome.status in (Status.FAILED, Status.RETRYING) else None
         arguments = arguments_of(self._registry, delivery.name, delivery.payload)
         result = result_of(self._registry, job, status)
         return JobRun(

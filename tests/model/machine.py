@@ -230,7 +230,7 @@ class Machine(RuleBasedStateMachine):
             expected = self.model.settle(run, outcome)
             assert status == expected, f"W2 C7 a delivery has a wrong status: {status}, not {expected}"
             claims.check_waking_order(self.model, self.observe())
-            if outcome in ERRORS and status != "lost":
+            if outcome in ERRORS and status not in ("lost", "discarded"):
                 checks.check_error(run.job, self.observe(), "ValueError" if outcome == "error" else "KeyError")
 
     def work_in_transaction(self, run: Run, *, is_committed: bool) -> None:

@@ -224,11 +224,20 @@ class Model:
             self.fail(job, "exception", is_settled=True)
         elif job.deadline is not None and run.began + delay > job.deadline:  # a running handler does not see the Clock move
             self.fail(job, "deadline_exceeded", is_settled=True)
+        elif self._gives_way(job):
+            self.leave(job, "discarded", is_settled=True)
+            return "discarded"
         else:
             job.run, job.due = None, self.after(delay)
             job.attempts -= outcome not in ERRORS
             return "retrying" if outcome in ERRORS else "released"
         return "failed"
+
+    def _gives_way(self, job: Job) -> bool:
+        """Whether a replaced job ends instead of returning to the queue."""
+        is_replaced = job.key is not None and self.keys.get(job.key, job) is not job
+        has_expired = job.deadline is not None and self.hour > job.deadline
+        return is_replaced and not (job.member or job.rest or has_expired)
 
     # --- leaving
 

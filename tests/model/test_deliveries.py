@@ -345,6 +345,8 @@ class QueueMachine(RuleBasedStateMachine):
         match operation:
             case "complete" | "discard":
                 self.model.leave(job.id, is_settled=True)
+            case "release" | "hand back" if self.model.holder(job.key) not in (None, job):  # it was replaced
+                self.model.leave(job.id, is_settled=True)
             case "release" | "hand back":
                 job.held, job.ended, job.due = False, False, not delay
                 job.attempts -= operation == "hand back"

@@ -68,12 +68,9 @@ def test_it_does_not_hide_the_jobs_behind_it(queue, job, running):
     assert versions(claim_as_worker(queue, (), 1, 60)) == [7]
 
 
-def test_it_waits_through_retries_and_the_death_of_a_worker(queue, observer, job, running):
+def test_it_waits_through_the_death_of_a_worker(queue, observer, job, running):
     push(queue, job, 2)
-    queue.release(running, delay=60, error="it broke")
     assert queue.claim() == []
-    Clock(queue).advance(60)
-    assert versions(claim(queue)) == [1]
     expire(observer, queue)
     (last,) = claim(queue)
     assert last.id == running.id
