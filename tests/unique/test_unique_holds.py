@@ -17,7 +17,7 @@ from sqlqueue import Delivery, Key, Pushed, Queue
 from tests.support.callers import JobOfNumber
 from tests.support.internals import ClaimRequest, after, consumer_of, database_of, own_database, tables_of
 from tests.support.producers import job_ids, key_names, make_orders, only_job, statements
-from tests.support.rows import expire, failed_in, jobs_in, make_due, statements_of
+from tests.support.rows import expire, failed_in, jobs_in, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, working
 
@@ -341,7 +341,7 @@ def test_while_one_runs_one_more_may_wait(
 
 def test_a_job_that_comes_back_behind_its_successor_holds_no_key(engine: Engine, observer: Engine, queue: Queue, job: JobOfNumber) -> None:
     first = replace(engine, job, 1)
-    (delivery,) = queue.claim()
+    queue.claim()
     second = replace(engine, job, 2)
     expire(observer, queue)
     assert replace(engine, job, 3) == Pushed(second.id, created=False)
