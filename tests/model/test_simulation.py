@@ -27,7 +27,7 @@ GATE_JOURNAL_SEEDS = 2
 RELEASE_PARTS = 5
 SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
-    *("fair key", "weighted queue"),
+    *("fair key", "weighted queue", "key of an overdue job"),
     *("series of an order key", "series of a limit", "completed alone", "follower returned"),
     *("retrying", "released", "skipped", "retried", "moved", "reclaimed", "expired lease"),
     *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),

@@ -205,7 +205,12 @@ class Application:
                     self._push_one(session, work)
 
     def _push_one(self, session: Session, work: Job | Batch) -> None:
+        began = self._world.scheduler.now - self._world.slack
         pushed = self._bind(work).push(session)
+        if isinstance(work, Job) and not work.is_task and not pushed.created:
+            holder = self._world.history.queued.get(pushed.id)
+            was_overdue = holder is not None and holder.changed_at < began and holder.row.is_overdue(began)
+            assert not was_overdue, f"P3 {work} is dropped as a duplicate of {holder}, which has missed its deadline"
         if isinstance(work, Job) and work.handler in (DAMAGED, UNKNOWN):
             jobs = self.queue.metadata.tables["sqlqueue_jobs"]
             damage = {"payload": f'["{work.label}" ]'} if work.handler == DAMAGED else {"name": UNKNOWN}

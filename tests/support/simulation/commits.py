@@ -68,7 +68,7 @@ class Commit:
         assert not (both := rows.keys() & self.failed.keys()), f"C8 jobs are in both tables: {both}"
         assert self.failed.keys() - history.failed.keys() <= set(gone), "C8 a job has failed that was not queued"
         assert history.failed.keys() - self.failed.keys() <= set(new), "I1 a failed job has vanished"
-        keys = Counter(row.unique_key for row in rows.values() if row.unique_key is not None)
+        keys = Counter(row.unique_key for row in rows.values() if row.unique_key is not None and not row.is_overdue(self.now))
         assert max(keys.values(), default=0) <= 1, f"P3 two jobs hold one unique key: {keys}"
         left = [history.queued.pop(id) for id in gone]
         for job in left:
@@ -117,6 +117,8 @@ class Commit:
             assert row.id not in history.by_id, f"I6 the id of {history.by_id[row.id]} is used again"
             self._check_cause(job, row, left)
         self._note("pushed" if job.state == "planned" else "retried", job)
+        if row.unique_key is not None and any(other.row.unique_key == row.unique_key for other in history.queued.values()):
+            self._note("key of an overdue job", job)
         job.id, job.state, job.pushed_at, job.ready_since = row.id, "queued", self.now, math.inf
         history.by_id[row.id] = history.queued[row.id] = job
         if job.batch is not None:

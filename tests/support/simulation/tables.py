@@ -49,6 +49,10 @@ class Row(NamedTuple):
     def is_parked(self) -> bool:
         return self.available_at == math.inf
 
+    def is_overdue(self, now: float) -> bool:
+        """Then a push may take its unique key."""
+        return self.reserved_until is None and (self.deadline or math.inf) <= now
+
 
 class FailedRow(NamedTuple):
     id: int

@@ -179,7 +179,8 @@ def series(world: World) -> None:
 def unique(world: World) -> None:
     random = world.random
     for _ in range(random.randint(3, 12)):
-        push(world, some_job(world, unique=random.choice("ab"), until_started=random.random() < 0.4))
+        deadline = random.choice((None, None, 0.01, 0.1))
+        push(world, some_job(world, unique=random.choice("ab"), until_started=random.random() < 0.4, deadline=deadline))
         world.scheduler.sleep(random.choice((0.001, 0.02, 0.2)))
 
 
