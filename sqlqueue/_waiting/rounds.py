@@ -18,7 +18,7 @@ from .._database.schema import Query, Tables, built_once
 from .._driver.states import has_lease, is_parked, waits_for
 from .._jobs.throttles import Throttle
 from .pacer import Alarm, Pacer, ServedQueues
-from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Woken, next_step, seconds_to_wait
+from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Step, Woken, next_step, seconds_to_wait
 from .precedence import Precedence
 from .throttle_rows import Pace, digest_of, key_of_list, list_of, read_planned
 from .waiting_lists import WaitingLists
@@ -101,23 +101,24 @@ class Round:
             pace = replace(pace, is_doubted=pace.is_doubted or would_run)
         elif alarm.is_backup and (later := _stand_by(alarm, pace, planned, self._moment)) is not None:
             return Decision(pace, later)
+        return self._take_step(pace, own, head, planned, _state_of(last, head))
 
+    def _take_step(self, pace: Pace, alarm: Alarm, head: sa.Row[Any], planned: datetime, woken: Woken) -> Decision:
+        """
+        Carry out what `pacing.py` says, for a list whose waiters this worker wakes.
+        """
+        is_per_worker = pace.throttle.is_per_worker
         now = self._pacer.clock()
-        step = next_step(
-            pace, planned, self._moment, _state_of(last, head), last=alarm.last, now=now, timing=self._pacer.timing
-        )
-        if step.rests and not throttle.is_per_worker:  # the repair does not know what each worker has woken
-            return Decision(pace, own._replace(delay=self._length_of_rest, rests=True) if is_served else None)
-        permits = step.permits
-        covered = step.covered
-        own = own._replace(delay=step.again_in)
-        if not permits:
-            return Decision(pace, own)
-        if throttle.is_per_worker and self._room is not None and permits > self._room:
-            permits = self._room
-            covered = None
-            own = own._replace(delay=0.0)
-        return self._wake(pace, own, head, LastRound(now, permits, planned, covered))
+        step = next_step(pace, planned, self._moment, woken, last=alarm.last, now=now, timing=self._pacer.timing)
+        if step.rests and not is_per_worker:  # the repair does not know what each worker has woken
+            resting = alarm._replace(delay=self._length_of_rest, rests=True)
+            return Decision(pace, resting if pace.queue in self._served else None)
+        if not step.permits:
+            return Decision(pace, alarm._replace(delay=step.again_in))
+        if is_per_worker and self._room is not None and step.permits > self._room:
+            step = Step(self._room, 0.0)
+        this_round = LastRound(now, step.permits, planned, step.covered)
+        return self._wake(pace, alarm._replace(delay=step.again_in), head, this_round)
 
     def _wake(self, pace: Pace, alarm: Alarm, head: sa.Row[Any], this_round: LastRound) -> Decision:
         """

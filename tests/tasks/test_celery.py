@@ -383,7 +383,7 @@ def test_the_waiting_tasks_of_an_old_name_fail_like_other_unknown_tasks(app, mak
             assert not queue.find(state="blocked")
             Clock(queue).advance(hours=1)
     assert queue.failed.count() == 9
-    assert "NotRegistered" in caplog.text
+    assert "UnknownJob" in caplog.text
 
 
 def test_each_worker_has_the_whole_rate_and_the_tasks_keep_their_order(app, queue):
