@@ -1,5 +1,5 @@
 """
-Rate limits, a circuit breaker and replacing pushes, while workers, their children and the server are killed.
+Rate limits, a circuit breaker, a paused queue and replacing pushes, while workers, their children and the server are killed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlqueue import Key, Queue
 from tests.chaos.harness import arena_of
 from tests.chaos.long_runs import MINUTES, children_of
-from tests.chaos.throttled_jobs import CALLS, RATE, TENANT_RATE, WRITES, writes
+from tests.chaos.throttled_jobs import BULK, CALLS, POLL, RATE, TENANT_RATE, WRITES, writes
 from tests.support.hosts import Host
 from tests.support.workers import eventually
 
@@ -27,6 +27,7 @@ pytestmark = pytest.mark.chaos
 OPTIONS = "--app tests.chaos.throttled_jobs:queue --processes 2 --concurrency 4 --lease 3"
 BACKLOG = 120
 TENANTS = "aaabc"
+BULK_TENANTS = "xy"
 DOCUMENTS = 3
 LATENESS = 0.5
 """A handler may start 0.25 s after its permit, and takes a moment to note the time."""
@@ -49,6 +50,8 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
         for job in dice.choices(CALLS, k=BACKLOG - queue.size("default")):
             tenant = dice.choice(TENANTS)
             yield job.options(fair_by=tenant, priority=dice.choice((0, 0, 0, 1))).push(connection, tenant, str(journal)).id
+        for _ in range(BACKLOG - queue.size("bulk")):
+            yield BULK.push(connection, dice.choice(BULK_TENANTS), str(journal)).id
 
     def replace():
         document, version = dice.randrange(DOCUMENTS), next(versions)
@@ -67,9 +70,11 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
                 group.await_workers()
                 with engine.begin() as connection:
                     ids += push_calls(connection)
+                    POLL.push(connection, is_last=False)
                 for _ in range(dice.randint(10, 40)):
                     replace()
                     time.sleep(0.1)
+                dice.choice((queue.pause, queue.resume))("bulk")
                 workers = children_of(group.process.pid)
                 victims = {"worker": workers, "child": children_of(*workers)}
                 (kind,) = dice.choices(("child", "worker", "server"), (2, 4, arena.strike is not None))
@@ -79,6 +84,9 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
                     with suppress(ProcessLookupError):
                         os.kill(dice.choice(victims[kind]), dice.choice((SIGKILL, SIGTERM)))
                 blows[kind] += 1
+            with engine.begin() as connection:
+                POLL.push(connection, is_last=True)
+            queue.resume("bulk")
             assert queue.wait_empty(180)
             assert queue.failed.count() == 0
             keys = queue.metadata.tables["chaos_keys"]
@@ -88,8 +96,8 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
 
     starts = sorted((float(at), int(id), tenant) for at, id, tenant in map(str.split, journal.read_text().splitlines()))
     assert {id for _, id, _ in starts} == set(ids)
-    check_rate([at for at, _, _ in starts], RATE)
-    for tenant in set(TENANTS):
+    check_rate([at for at, _, tenant in starts if tenant in TENANTS], RATE)
+    for tenant in set(TENANTS + BULK_TENANTS):
         check_rate([at for at, _, own in starts if own == tenant], TENANT_RATE)
     for document, last in pushed.items():
         history = [row.version for row in written if row.document == document]

@@ -12,7 +12,7 @@ import time
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, JobContext, Queue
+from sqlqueue import Fixed, JobContext, Queue, Release
 from sqlqueue.middleware import RateLimited, ThrottlesExceptions
 
 RATE, TENANT_RATE = 20, 8
@@ -52,6 +52,16 @@ def write(session: Session, document: int, version: int) -> None:
     session.execute(writes.insert().values(document=document, version=version))
 
 
+def poll(is_last: bool) -> None:
+    """Only a replacement ends it."""
+    time.sleep(0.2)
+    if not is_last:
+        raise Release(0.1)
+
+
+POLL = queue.job(name="poll", unique="poll", on_conflict="replace")(poll)
+BULK = queue.job(name="bulk", queue="bulk", middleware=middleware[-1:])(call)
+"""Its queue is paused now and then, and its tenants have no other jobs."""
 CALLS = [
     queue.job(name="thread", middleware=middleware)(call),
     queue.job(name="async", middleware=middleware)(call_async),

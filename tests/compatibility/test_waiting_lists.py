@@ -9,6 +9,7 @@ from sqlqueue import Queue
 from sqlqueue.middleware import RateLimited, ThrottlesExceptions
 from sqlqueue.testing import Clock
 from tests.support.rows import jobs_in, keys_in
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.sampled]
@@ -58,3 +59,31 @@ def test_the_rate_holds_between_them_and_no_job_is_stranded_after_a_rollback(fre
             assert queue.drain().counts["done"] == 1
         assert jobs_in(observer, queue) == {}
         assert {key.partition(":")[0] for key in keys_in(observer, queue)} <= {"rate", "exceptions"}
+
+
+def test_workers_of_0_6_and_of_today_end_each_others_rests(fresh_database, built):
+    def older_worker():
+        return len(built("0.6").python("-c", WORK, url=url).split())
+
+    def todays_worker():
+        with SteppedWorker(queue) as worker:
+            worker.advance(10)
+        return worker.counts["done"]
+
+    url = fresh_database.url
+    observer = sa.create_engine(url, isolation_level="AUTOCOMMIT")
+    with Queue(url) as queue:
+        queue.metadata.create_all(observer)
+        queue.job(name="rated", middleware=[RateLimited(1, per=3600)])(lambda: None)
+        for before, after in ((older_worker, todays_worker), (todays_worker, older_worker)):
+            push(queue, "rated", 3)
+            assert before() == 1
+            queue.pause("default")
+            Clock(queue).advance(hours=1)
+            assert before() == 0
+            queue.resume("default")
+            for _ in range(2):
+                assert after() == 1
+                Clock(queue).advance(hours=1)
+        assert jobs_in(observer, queue) == {}
+        assert set(keys_in(observer, queue)) <= {"rate:rated/"}

@@ -156,9 +156,10 @@ class Model:
     def _write_job(self, job: Job, pushed: list[Job]) -> bool:
         plan = job.plan
         holder = self.keys.get(plan.unique or "")
-        if holder is not None and not plan.replace:
+        is_overdue = holder is not None and self._is_overdue(holder)
+        if holder is not None and not plan.replace and not is_overdue:
             return False
-        if holder is not None and not (holder.run or holder.member or holder.rest):
+        if holder is not None and plan.replace and not (holder.run or holder.member or holder.rest):
             job = holder
             job.may_have_turn &= job.plan.ordered_by == plan.ordered_by
             job.plan, self.needs_repair = plan, True
@@ -166,13 +167,16 @@ class Model:
             self.jobs.append(job)
             pushed.append(job)
             if holder is not None and not holder.until_started:
-                job.replaces = (holder, *holder.replaces)[:MAX_REPLACED]
+                job.replaces = holder.replaces if is_overdue else (holder, *holder.replaces)[:MAX_REPLACED]
         self._reset(job, plan.delay)
         job.key, job.until_started = plan.unique, plan.until_started
         if job.key:
             self.keys[job.key] = job
             self.stale_keys.discard(job.key)
         return job is not holder
+
+    def _is_overdue(self, job: Job) -> bool:
+        return job.run is None and job.deadline is not None and job.deadline < self.hour
 
     def _reset(self, job: Job, delay: int) -> None:
         job.due = job.first_due = self.after(delay)
@@ -184,6 +188,9 @@ class Model:
         self.jobs.append(job)
         self._reset(job, 0)
         job.retried = True
+        holder = self.keys.get(job.key or "")
+        if holder is not None and self._is_overdue(holder) and not holder.replaces:
+            self._free_key(holder)
         if job.key and self.keys.setdefault(job.key, job) is not job:
             job.key = None
         self.stale_keys -= self.keys.keys()

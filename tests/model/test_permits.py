@@ -12,6 +12,7 @@ from itertools import count, islice
 
 import pytest
 
+from tests.support.internals import rounds
 from tests.support.simulation.permits.scenarios import SCENARIOS
 from tests.support.simulation.permits.world import PermitWorld
 from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
@@ -22,13 +23,14 @@ MAX_SEEDS, RELEASE_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENAR
 MAIN_SITUATIONS = (
     *("permit by priority", "permit by turn", "skipped waiter", "two permits after a wait", "full chunk", "permit by worker"),
     *("start after a pause", "start after a deploy", "waiter removed by cancel", "death"),
-    *("replacement", "replacement of a cancelled job", "push after a deleted replacement"),
+    *("permits of a tenant and of all", "restart beside paused waiters", "waiter with an unknown name"),
+    *("replacement", "replacement of a retried job", "replacement of a cancelled job", "push after a deleted replacement"),
 )
 SITUATIONS = (
     *MAIN_SITUATIONS,
     *("permit by text", "permit by default", "permit by function", "permit beside a paused queue", "permit with a limit or an order key"),
     *(f"waiter removed by {action}" for action in ("delete", "clear", "hand", "replace")),
-    *("replacement of a retried job", "replacement of an abandoned job", "replacement of a transactional job", "several replacements"),
+    *("replacement of an abandoned job", "replacement of a transactional job", "several replacements"),
     *("freeze", "cut-off", "stop with jobs", "lost answer, applied", "lost answer, not applied"),
 )
 
@@ -95,6 +97,14 @@ def one_more_permit(throttle, planned, moment):
     return max(moment, planned - throttle.burst * throttle.interval)
 
 
+def all_woken_jobs(connection, tables, rows, paces):
+    return {(pace.woken, pace.queue) for pace in paces}
+
+
+def wake_known_jobs(self, pace, alarm, head, this_round, wake=rounds.Round._wake):
+    return wake(self, pace, alarm, head, this_round) if self._pacer.registry.knows(head.name) else rounds.Decision(pace, None)
+
+
 WAITING, UNUSED, OVERTAKEN, LATE = "sqlqueue._waiting", "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
 FAULTS = {
     "waiters ignore priorities": ("one_rate", f"{WAITING}.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
@@ -105,6 +115,8 @@ FAULTS = {
     "nobody takes over": ("each_worker", f"{WAITING}.throttles.Throttles.stalls", lambda *arguments: {}, UNUSED),
     "skipped waiters are woken one by one": ("skipped_waiters", f"{WAITING}.pacing.GROWTH", 1, UNUSED),
     "paused waiters get permits": ("paused_queue", f"{WAITING}.rounds.paused_queues", lambda controls: frozenset(), UNUSED),
+    "a rest never ends": ("paused_tenants", f"{WAITING}.throttle_stalls._unclaimed_jobs", all_woken_jobs, f"({UNUSED}|I4)"),
+    "unknown names are not woken": ("unknown_name", f"{WAITING}.rounds.Round._wake", wake_known_jobs, f"({UNUSED}|I4)"),
     "an old rate stays": ("changed_rate", f"{WAITING}.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
     "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
     "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R1 .* starts during"),
@@ -129,6 +141,7 @@ FAULTS = {
     "a cancelled job holds up nobody": ("replacements", f"{WAITING}.replacements.current_holds", lambda *arguments: set(), "U1 .* runs"),
     "a deleted replacement frees the key": ("replacements", "sqlqueue._lifecycle.transition.return_keys", nothing, "U1 .* starts"),
     "a second replacement forgets the first job": ("replacements", "sqlqueue._driver.insert.OldJob.replaces", (), "U1 .* starts"),
+    "a replaced job runs again": ("replacements", "sqlqueue._consumer.settlements.lock_replaced", lambda *arguments: {}, "U1 .* run again"),
     "an ending wakes no replacement": ("replacements", "sqlqueue._unique.freeing.FreedKeys.replaced", frozenset(), LATE),
 }
 GATE_FAULTS = ("waiters ignore priorities", "a replacement does not wait")

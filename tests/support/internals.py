@@ -113,7 +113,7 @@ from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
-from sqlqueue._waiting import journal, pacing, snapshots
+from sqlqueue._waiting import journal, pacing, rounds, snapshots
 from sqlqueue._waiting.breakers import note_exception, read_pause
 from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
@@ -332,6 +332,7 @@ __all__ = [
     "request_stop",
     "revocation_key",
     "revoke",
+    "rounds",
     "run_of",
     "run_one",
     "scheduler_of",

@@ -334,7 +334,7 @@ def test_an_expired_job_whose_key_is_locked_is_not_claimed_again_for_a_second(qu
     id = job.options(deadline=60).enqueue_now().id
     Clock(queue).advance(seconds=61)
     with Session(engine) as session:
-        assert not job.push(session).created
+        assert job.push(session).created
         with observer.connect() as connection:
             before = connection.scalar(sa.select(now()))
         assert queue.claim() == []

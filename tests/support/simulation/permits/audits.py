@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from tests.support.simulation.workers import Worker
 
 AUDIT_EVERY = 0.05
-MAX_UNUSED, WINDOW = 0.5, 2.0
-"""For so many seconds of any window, a job may wait although it has a permit and a slot."""
+WINDOW = 2.0
+"""See `Scenario.max_unused`."""
 WARM_UP = 3.0
 """For a worker that is new, or has parked none of them, to find the jobs that wait for its own rate."""
 
@@ -42,7 +42,8 @@ def audit(world: PermitWorld) -> None:
     for group, (job, worker) in could_start.items():
         ledger.unused[group] = audits = [at for at in ledger.unused[group] if at > now - WINDOW] + [now]
         problem = "U1 a replacement is late" if job.follows else "R1 permits go unused"
-        assert len(audits) * AUDIT_EVERY <= MAX_UNUSED, f"{problem}: {job} could have started on {worker}, also at {audits[0]:.3f}"
+        unused = len(audits) * AUDIT_EVERY
+        assert unused <= world.scenario.max_unused, f"{problem}: {job} could have started on {worker}, also at {audits[0]:.3f}"
 
 
 def _has_had_free_slot(world: PermitWorld, worker: Worker) -> bool:

@@ -39,7 +39,11 @@ def check_commit(world: PermitWorld, action: str | None) -> None:
 
 def _check_removal(world: PermitWorld, job: Job, action: str | None) -> None:
     is_used_up = job.lapses + len(job.calls) + (job.is_leased and job.row.available_at <= world.scheduler.now) >= job.max_attempts
-    assert action or job.is_done or job.is_doomed or is_used_up, f"I1 {job} is gone, and has not run"
+    has_failed = world.is_unknown(job) and any(row.id == job.id for row in world.tables.all_of("failed_jobs"))
+    world.history.reached["waiter with an unknown name"] += has_failed and job.parked_at > -math.inf
+    if not (action or job.is_done or job.is_doomed or is_used_up or has_failed):
+        assert job.is_leased, f"I1 {job} is gone, and has not run"
+        replacements.check_discard(world, job)
     world.history.reached["skipped waiter"] += job.is_doomed and job.queued_at < math.inf
     world.history.reached[f"waiter removed by {action}"] += job.row.is_parked
     if action == "cancel" and job.is_leased:
@@ -58,6 +62,8 @@ def _note_change(world: PermitWorld, job: Job, row: Row) -> None:
     has_lapsed = job.is_leased and old.available_at <= now
     is_new_lease = row.reserved_until is not None and (not job.is_leased or old.reserved_token != row.reserved_token)
     job.lapses += has_lapsed
+    if job.unique and job.is_leased and row.reserved_until is None and not has_lapsed:
+        replacements.check_return(world, job)
     job.row = row
     if is_new_lease:
         job.holder = next((worker for worker in world.workers if worker.name == row.reserved_by), job.holder)
@@ -84,7 +90,8 @@ def check_start(world: PermitWorld, call: Call, attempt: int) -> None:
     now, first = world.scheduler.now, call.jobs[0]
     world.scheduler.note(f"starts {call.jobs} priority={first.priority} fair_by={first.fair_by} {first.queue} {first.tenant}")
     call.started = now
-    assert attempt <= 1 + len(first.calls) + first.lapses, f"R1 waiting has used attempts: {first} starts with attempt {attempt}"
+    if not world.is_unknown(first):  # else a new worker may have had it before
+        assert attempt <= 1 + len(first.calls) + first.lapses, f"R1 waiting has used attempts: {first} starts with attempt {attempt}"
     order.check_start(world, call)
     for rate in call.kind.rates:
         _check_rate(world, call, rate)
@@ -104,6 +111,7 @@ def _count(world: PermitWorld, call: Call) -> None:
     if call.jobs[0].queued_at < math.inf:
         reached["permit after a wait"] += bool(kind.rates)
         reached["two permits after a wait"] += len(kind.rates) > 1
+        reached["permits of a tenant and of all"] += {rate.key for rate in kind.rates} == {"function", "text"}
         reached["start after a pause"] += bool(kind.breaker)
         reached["start after a deploy"] += call.era == AFTER
         reached["permit beside a paused queue"] += world.ledger.paused_queue is not None
@@ -134,7 +142,7 @@ def _check_rate(world: PermitWorld, call: Call, rate: Rate) -> None:
     usage.permits.append((call.entered if is_held_up else max(call.entered, now - PERMIT_LASTS), era))
     interval, burst = rate.interval, rate.burst
     if era == DURING and rate.key != "worker":
-        old, new = (world.kinds(is_deployed)[call.kind.name].rates for is_deployed in (False, True))
+        old, new = (world.kinds(is_deployed).get(call.kind.name, call.kind).rates for is_deployed in (False, True))
         interval, burst = min(one.interval for one in old + new), sum(one.burst for one in old + new)
     earliest = sorted((at for at, other in usage.permits if other == era), reverse=True)
     for count, since in enumerate(earliest, 1):

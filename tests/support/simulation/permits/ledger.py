@@ -125,7 +125,7 @@ class Bucket(NamedTuple):
 
     @classmethod
     def of(cls, rate: Rate, job: Job, worker: Worker | None) -> Bucket:
-        return cls(rate.name, {"function": job.tenant, "worker": str(worker), "default": job.name}.get(rate.key, ""))
+        return cls(rate.name, {"function": job.tenant, "worker": f"{job.name}@{worker}", "default": job.name}.get(rate.key, ""))
 
 
 @dataclass

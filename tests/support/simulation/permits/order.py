@@ -55,7 +55,7 @@ def check_start(world: PermitWorld, call: Call) -> None:
     reached["permit by turn"] += any(rival.priority == job.priority and rival.id < job.id for rival in rivals)
     if size := call.kind.chunk_size:
         _check_chunk(world, call, size, [rival for rival in rivals if rival.priority == job.priority])
-    elif share_all:  # otherwise other jobs have turns of these keys too
+    elif share_all and _has_exact_turns(world, call):  # without `share_all` other jobs have turns of these keys too
         _check_turns(world, call, [rival for rival in rivals if rival.priority == job.priority])
     _check_starvation(world, job, [one for one in waiters if world.needs(one) != needs and world.needs(one) & needs])
 
@@ -81,6 +81,12 @@ def _may_miss_turns(world: PermitWorld, job: Job) -> bool:
         return False
     keyed = (one for one in world.ledger.jobs.values() if one.fair_by and one.waiting_list == job.waiting_list)
     return any(one.rank < job.rank and one.parked_at >= job.parked_at for one in keyed)
+
+
+def _has_exact_turns(world: PermitWorld, call: Call) -> bool:
+    """Other tenants have turns at a shared rate too. Two workers with several rates of their own may claim each other's woken jobs."""
+    keys = {rate.key for rate in call.kind.rates}
+    return keys != {"function", "text"} and not ("worker" in keys and len(world.scenario.kinds) > 1)
 
 
 def _check_turns(world: PermitWorld, call: Call, rivals: list[Job]) -> None:

@@ -4,6 +4,7 @@ Checks that the jobs of a unique key run one after the other, in the order of th
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from tests.support.simulation.history import TWO_SECONDS
@@ -29,12 +30,28 @@ def check_start(world: PermitWorld, call: Call) -> None:
             assert not other.is_running or _may_have_lost_lease(world, other), f"U1 {job} starts while {old}, which it replaces, runs"
         if old.calls:
             reached["replacement"] += 1
-            reached["replacement of a retried job"] += len(old.calls) > 1
             reached["replacement of an abandoned job"] += old.lapses > 0
             reached["replacement of a cancelled job"] += old.cancelled_at < old.calls[-1].ended
             reached["replacement of a transactional job"] += old.calls[-1].kind.is_transactional
     later = [one for one in world.ledger.jobs.values() if one.unique == job.unique and one.number > job.number and one.calls]
     assert not later or _may_have_lost_lease(world, call), f"U1 {job} starts after {later}, which was pushed later"
+
+
+def check_discard(world: PermitWorld, job: Job) -> None:
+    """A settlement has removed a job that was not done."""
+    assert _queued_replacements(world, job), f"I1 {job} is gone, and has neither run nor been replaced"
+    world.history.reached["replacement of a retried job"] += bool(job.calls)
+
+
+def check_return(world: PermitWorld, job: Job) -> None:
+    """A job is back in the queue after a run."""
+    if job.calls and job.calls[-1].entered >= job.leased_at and job.holder.is_healthy(job.leased_at):
+        early = [new for new in _queued_replacements(world, job) if new.pushed_at < job.calls[-1].ended < math.inf]
+        assert not early, f"U1 {job} is going to run again, although {early} has replaced it"
+
+
+def _queued_replacements(world: PermitWorld, job: Job) -> list[Job]:
+    return [new for new in world.ledger.queued.values() if job in new.follows]
 
 
 def _may_have_lost_lease(world: PermitWorld, call: Call) -> bool:

@@ -52,14 +52,17 @@ class Kind:
 class Scenario:
     kinds: list[Kind]
     deployed: list[Kind] | None = None
-    """The same jobs after a deploy, if there is one."""
+    """The jobs after a deploy, if there is one. Some may be missing."""
     backlog: int = 0
     """How many jobs the producer keeps queued. By default that follows from the rate."""
     queues: tuple[str, ...] = ("high",)
     operators: tuple[str, ...] = ()
     """Those that it is sure to have."""
+    has_queue_for_each_tenant: bool = False
     has_order_keys: bool = False
     replaces: bool = False
+    max_unused: float = 0.5
+    """For so many of any two seconds, a job may wait although it has its permits and a slot."""
 
 
 SCENARIOS: dict[str, Callable[[Random], Scenario]] = {}
@@ -162,3 +165,28 @@ def two_default_keys(random: Random) -> Scenario:
 @scenario
 def emptied_backlog(random: Random) -> Scenario:
     return Scenario([Kind("plain", (some_rate(random),))], operators=("empty",))
+
+
+@scenario
+def paused_tenants(random: Random) -> Scenario:
+    """Whole waiting lists are paused."""
+    rate = some_rate(random, key="function", intervals=(0.2, 0.5))
+    operators = ("pause", *["restart"] * random.randrange(2))
+    return Scenario([Kind("plain", (rate,))], backlog=30, queues=("high", "low"), operators=operators, has_queue_for_each_tenant=True)
+
+
+@scenario
+def tenants_under_a_shared_rate(random: Random) -> Scenario:
+    """Permits go unused while one rate keeps its permit for a job that waits for the other."""
+    rates = some_rate(random, "a", "text", (0.125, 0.2)), some_rate(random, "b", "function", (0.3, 0.5))
+    kind = Kind("plain", tuple(random.sample(rates, 2)))
+    operators = tuple(random.sample(("pause", "restart"), random.choice((0, 1, 2, 2))))
+    are_apart = random.random() < 0.5
+    return Scenario([kind], backlog=30, queues=("high", "low"), operators=operators, has_queue_for_each_tenant=are_apart, max_unused=1.25)
+
+
+@scenario
+def unknown_name(random: Random) -> Scenario:
+    rate = Rate("a", random.choice((0.3, 0.5)), key=random.choice(("worker", "worker", "text", "default", "function")))
+    kept = Kind("plain", (rate,))
+    return Scenario([kept, Kind("removed", (rate,))], [kept], backlog=60)

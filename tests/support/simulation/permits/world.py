@@ -83,7 +83,11 @@ class PermitWorld(World):
         return [kind for kinds in self._kinds for kind in kinds.values()]
 
     def kind_of(self, job: Job) -> Kind:
-        return self._kinds[self.is_deployed][job.name]
+        return self._kinds[self.is_deployed and not self.is_unknown(job)][job.name]
+
+    def is_unknown(self, job: Job) -> bool:
+        """Whether the deploy has removed its handler."""
+        return job.name not in self._kinds[self.is_deployed]
 
     def job_in(self, payload: str) -> Job:
         return self.ledger.jobs[re.search(r"job\d+", payload)[0]]
@@ -114,7 +118,7 @@ class PermitWorld(World):
         ledger, limit = self.ledger, self.kind_of(job).limit
         if job.is_running or job.is_done or job.queue == ledger.paused_queue or self._is_abandoned(job):
             return True
-        if self._may_wait_for_repair(job):
+        if self._may_wait_for_repair(job) or self.is_unknown(job):
             return True
         ahead = list(job.follows)
         if job.ordered_by or limit:
@@ -228,7 +232,7 @@ class PermitWorld(World):
 
     def _plan(self, **options: Any) -> Job:
         random, scenario = self.random, self.scenario
-        kind = random.choice(scenario.kinds)
+        kind = random.choice(list(self.kinds(self.is_deployed).values()))
         drawn = {
             "name": kind.name,
             "queue": random.choice(scenario.queues),
@@ -239,6 +243,10 @@ class PermitWorld(World):
             "seconds": random.choice((0.001, 0.01, 0.04)),
             "max_attempts": 25 if kind.breaker or scenario.replaces else random.choice((1, 3, 25, 25, 25, 25)),
         }
+        if scenario.has_queue_for_each_tenant:
+            drawn["queue"] = scenario.queues[TENANTS.index(drawn["tenant"]) % len(scenario.queues)]
+        if scenario.deployed and kind.name not in self.kinds(is_deployed=True):
+            drawn["max_attempts"] = random.choice((1, 2))
         return self.ledger.plan(**drawn | options)
 
     def _produce(self) -> None:
@@ -264,8 +272,8 @@ class PermitWorld(World):
 
     def _operate_as(self, name: str) -> None:
         self.scheduler.sleep(self.random.uniform(0.5, 2.5))
-        if name == "pause":
-            self._pause()
+        if name in ("pause", "restart"):
+            getattr(self, f"_{name}")()
         else:
             self._repeat(3 if name in ("empty", "doom") else 1.5, getattr(self, f"_{name}"))
 
@@ -328,6 +336,16 @@ class PermitWorld(World):
         self.scheduler.sleep(RECOVERY + 4)
         self._do("resume", lambda session: queue.resume(name), name)
         ledger.paused_queue, ledger.steered_at = None, self.scheduler.now
+
+    def _restart(self) -> None:
+        """All workers at once, so that no alarm is left."""
+        ledger = self.ledger
+        self.scheduler.sleep(2)
+        self.scheduler.note("restarts all workers")
+        paused = [job for job in ledger.queued.values() if job.queue == ledger.paused_queue]
+        self.history.reached["restart beside paused waiters"] += any(job.row.is_parked for job in paused)
+        for worker in self.serving():
+            worker.stop()
 
     # --- faults
 

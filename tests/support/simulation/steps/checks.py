@@ -85,12 +85,18 @@ def _leave(world: FlowWorld, flow: Flow, failure: FailedRow | None, action: str 
         assert not skipped, f"D1 {flow} is done without {skipped}"
         flow.state = how = "done"
     else:
-        assert flow.may_be_skipped, f"I1 {flow} has vanished"
+        assert flow.may_be_skipped or _is_replaced(world, flow), f"I1 {flow} has vanished"
         assert not flow.has_steps, f"I1 {flow} is skipped, and has begun its steps"
         flow.state, how = "removed", "skipped"
     world.scheduler.note(f"{flow}: {how}")
     world.history.reached[how] += 1
     world.history.reached[f"{how} with steps"] += flow.has_steps
+
+
+def _is_replaced(world: FlowWorld, flow: Flow) -> bool:
+    """Then the end of its run discards it."""
+    later_keys = {row.unique_key for row in world.tables.all_of("jobs") if row.id > flow.id} - {None}
+    return flow.row.reserved_until is not None and flow.row.unique_key in later_keys
 
 
 def _may_fail(world: FlowWorld, flow: Flow) -> bool:
