@@ -40,6 +40,18 @@ def check_rate(times, rate):
         earliest = max(earliest, start) + 1 / rate
 
 
+def check_rates(starts):
+    check_rate([at for at, _, tenant in starts if tenant in TENANTS], RATE)
+    for tenant in set(TENANTS + BULK_TENANTS):
+        check_rate([at for at, _, own in starts if own == tenant], TENANT_RATE)
+
+
+def check_versions(pushed, written):
+    for document, last in pushed.items():
+        history = [row.version for row in written if row.document == document]
+        assert (history, history[-1]) == (sorted(set(history)), last)
+
+
 def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(server, tmp_path):
     seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
     dice, ids, blows, versions, pushed = random.Random(seed), [], Counter(), count(1), {}
@@ -96,10 +108,6 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
 
     starts = sorted((float(at), int(id), tenant) for at, id, tenant in map(str.split, journal.read_text().splitlines()))
     assert {id for _, id, _ in starts} == set(ids)
-    check_rate([at for at, _, tenant in starts if tenant in TENANTS], RATE)
-    for tenant in set(TENANTS + BULK_TENANTS):
-        check_rate([at for at, _, own in starts if own == tenant], TENANT_RATE)
-    for document, last in pushed.items():
-        history = [row.version for row in written if row.document == document]
-        assert (history, history[-1]) == (sorted(set(history)), last)
+    check_rates(starts)
+    check_versions(pushed, written)
     print(f"{len(ids)} calls, {len(starts)} starts, {next(versions)} pushes, {len(written)} writes, {dict(blows)}")
