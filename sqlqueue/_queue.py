@@ -1100,7 +1100,7 @@ class Queue(QueueNames):
         """
         Put a job back on its queue, due in `delay` seconds. This uses an attempt only if `error` is given.
 
-        A job whose deadline comes before that fails at once.
+        A job whose deadline comes before that fails at once. One that has been replaced is discarded.
 
         Raises:
             StaleDelivery: another claim holds the job, or it is gone. Nothing was changed.

@@ -165,7 +165,7 @@ class JobAttempted(DeliveryEvent):
     """
     The status to be written: done, retrying, failed, released or discarded.
 
-    For a transactional handler, done is already written.
+    For a transactional handler, done is already written. A job that has been replaced may be discarded instead.
     """
 
 
@@ -225,7 +225,7 @@ class JobFailed(FinalEvent):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobDiscarded(FinalEvent):
     """
-    The job was deleted at its handler's request.
+    The job was deleted at its handler's request, or because another job has replaced it.
     """
 
 
