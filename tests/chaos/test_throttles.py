@@ -52,6 +52,11 @@ def check_versions(pushed, written):
         assert (history, history[-1]) == (sorted(set(history)), last)
 
 
+def replace_poll(engine, *, is_last):
+    with engine.begin() as connection:
+        POLL.push(connection, is_last)
+
+
 def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(server, tmp_path):
     seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
     dice, ids, blows, versions, pushed = random.Random(seed), [], Counter(), count(1), {}
@@ -82,7 +87,7 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
                 group.await_workers()
                 with engine.begin() as connection:
                     ids += push_calls(connection)
-                    POLL.push(connection, is_last=False)
+                replace_poll(engine, is_last=False)
                 for _ in range(dice.randint(10, 40)):
                     replace()
                     time.sleep(0.1)
@@ -96,8 +101,7 @@ def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(serv
                     with suppress(ProcessLookupError):
                         os.kill(dice.choice(victims[kind]), dice.choice((SIGKILL, SIGTERM)))
                 blows[kind] += 1
-            with engine.begin() as connection:
-                POLL.push(connection, is_last=True)
+            replace_poll(engine, is_last=True)
             queue.resume("bulk")
             assert queue.wait_empty(180)
             assert queue.failed.count() == 0

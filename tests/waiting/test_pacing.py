@@ -52,3 +52,8 @@ def test_more_and_more_jobs_are_woken_while_none_takes_a_permit():
     for _ in range(4):
         counts.append(step(0, now=1, last=pacing.LastRound(0.9, counts[-1], at(0))).permits)
     assert counts == [11, 44, 176, 500, 500]
+
+
+@pytest.mark.parametrize(("waited", "rests"), [(1.9, False), (2.1, True)])
+def test_a_list_rests_once_its_woken_job_is_unclaimed_for_two_seconds(waited, rests):
+    assert step(0, now=waited, woken="UNCLAIMED", last=pacing.LastRound(0.0, 11, at(0))).rests == rests

@@ -41,6 +41,10 @@ def take_no_jobs(worker, monkeypatch):
     monkeypatch.setattr(worker.services.consumer.finder, "held_queues", lambda: {"bulk"})
 
 
+def rest_as_with_many_lists(monkeypatch):
+    monkeypatch.setattr("sqlqueue._waiting.pacer.Pacer.length_of_rest", lambda pacer: 2 * HOUR)
+
+
 def pass_an_hour(fleet):
     return fleet.wait() + fleet.repair()
 
@@ -72,10 +76,14 @@ def test_many_stuck_keys_hold_up_no_other_queue_after_a_restart(fleet, observer,
 
 
 @pytest.mark.parametrize("worker_is", ["the same", "restarted", "of another queue"])
-def test_the_keys_of_a_paused_queue_cost_two_statements_a_second(fleet, worker_is):
+def test_the_keys_of_a_paused_queue_cost_less_than_three_statements_a_second(fleet, worker_is):
+    fleet.queue.pause("bulk")
+    fleet.push("unclaimed", queue="bulk")  # on MySQL and MariaDB any paused job makes each poll a statement longer
     idle = fleet.deploy(by_tenant())
     when_idle = statements_a_second(idle)
     fleet.stop(idle)
+    fleet.queue.clear("bulk")
+    fleet.queue.resume("bulk")
     worker = park_tenants(fleet, 100)
     fleet.queue.pause("bulk")
     fleet.work(2)
@@ -83,7 +91,7 @@ def test_the_keys_of_a_paused_queue_cost_two_statements_a_second(fleet, worker_i
     if worker_is != "the same":
         fleet.stop(worker)
         worker = fleet.deploy(by_tenant(), queues=None if worker_is == "restarted" else ["default"])
-    assert statements_a_second(worker) < when_idle + 2.5
+    assert statements_a_second(worker) < when_idle + 3
 
 
 def test_keys_that_wait_for_a_slot_cost_no_more_than_one(fleet, monkeypatch):
@@ -102,6 +110,15 @@ def test_the_long_waits_of_another_application_cost_no_repairs(fleet):
     fleet.stop(park_tenants(fleet, 3))
     stranger = fleet.deploy(name="theirs", queues=["theirs"])
     assert stranger.services.consumer.repairs.find_stalls() == {}
+
+
+def test_a_repair_locks_at_most_fifty_keys_at_a_time(fleet):
+    fleet.stop(park_tenants(fleet, 51))
+    Clock(fleet.queue).advance(HOUR)
+    worker = fleet.deploy(by_tenant())
+    with statements_of(own_database(worker.worker.queue).engine) as sent:
+        worker.services.consumer.repairs.repair()
+    assert sum("sqlqueue_jobs SET available_at" in statement for statement, _ in sent) == 2
 
 
 def test_a_long_repair_lets_other_maintenance_in(fleet, monkeypatch):
@@ -146,13 +163,39 @@ def test_a_list_also_rests_while_the_journal_keeps_it(fleet, database, observer)
         assert worker.services.consumer.repairs.find_stalls() == {}
 
 
-def test_a_single_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch):
-    worker = park_tenants(fleet, 1)
+@BOTH_RATES
+def test_a_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch, rate):
+    """That holds for the only list that rests, and for any rate of each worker."""
+    if rate is RateOfEachWorker:
+        rest_as_with_many_lists(monkeypatch)
+    worker = fleet.deploy(rate(1, per=HOUR))
+    fleet.push(*"abc", queue="bulk")
+    fleet.work()
     with monkeypatch.context() as patch:
         take_no_jobs(worker, patch)
         assert fleet.wait() + fleet.work(30) == []
     fleet.queue.cancel(fleet.queue.find(state="pending")[0].id)
-    assert fleet.work(0.6) == ["tenant0"]
+    assert fleet.work(0.6) == ["c"]
+
+
+def test_lists_whose_rest_has_ended_do_not_prolong_that_of_others(fleet, monkeypatch):
+    worker = park_tenants(fleet, 4)
+    pacer = worker.services.consumer.pacer
+    with monkeypatch.context() as patch:
+        take_no_jobs(worker, patch)
+        assert pass_an_hour(fleet) == []
+    assert pacer.length_of_rest() == 2
+    assert len(fleet.work(6)) == 4
+    assert pacer.length_of_rest() == 0.5
+
+
+def test_a_worker_looks_at_a_resting_list_if_its_own_alarm_is_outdated(fleet, monkeypatch):
+    first = park_tenants(fleet, 1)
+    Clock(fleet.queue).advance(HOUR)
+    second = fleet.deploy(by_tenant())
+    take_no_jobs(second, monkeypatch)
+    second.advance(6)
+    assert [len(worker.services.consumer.repairs.find_stalls()) for worker in (first, second)] == [1, 0]
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -162,7 +205,7 @@ def test_an_urgent_waiter_does_not_rest_behind_a_job_that_gets_no_slot(fleet, mo
 
     worker = park_tenants(fleet, 1)
     take_only_urgent_jobs(worker)
-    monkeypatch.setattr("sqlqueue._waiting.pacer.Pacer.length_of_rest", lambda pacer: 2 * HOUR)  # as with many lists
+    rest_as_with_many_lists(monkeypatch)
     assert fleet.wait() + fleet.work(5) == []
     fleet.push("tenant0", "tenant0", queue="bulk", priority=1)
     assert fleet.work(4) == ["tenant0"]

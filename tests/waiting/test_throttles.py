@@ -341,6 +341,17 @@ def test_a_raised_limit_applies_within_seconds(fleet, key):
     assert [fleet.wait(61), fleet.wait(60)] == [["b"], ["c"]]
 
 
+def test_a_raised_limit_applies_to_the_waiters_of_several_queues(fleet):
+    old = fleet.deploy(RateLimited(1, per=24 * HOUR))
+    fleet.push("a", "b")
+    fleet.work()
+    fleet.push("c", queue="other")
+    fleet.work(4)
+    fleet.stop(old)
+    fleet.deploy(RateLimited(1, per=60), queues=["default", "other"])
+    assert [fleet.repair(), fleet.wait(61), fleet.wait(60)] == [[], ["b"], ["c"]]
+
+
 def test_a_raised_limit_applies_to_a_job_that_is_pushed_after_the_deploy(fleet):
     old = fleet.deploy(RateLimited(1, per=24 * HOUR))
     fleet.push("a")
