@@ -48,6 +48,14 @@ SELECT sqlqueue_keys.job_id, sqlqueue_keys.owner,
         FROM sqlqueue_jobs
         WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id AND sqlqueue_jobs.unique_key = sqlqueue_keys."key"
     ) AS waiting,
+    (
+        SELECT sqlqueue_jobs.deadline IS NOT NULL
+            AND sqlqueue_jobs.deadline <= (strftime('%Y-%m-%d %H:%M:%f', 'now') || '000')
+            AND sqlqueue_jobs.reserved_until IS NULL
+            AND NOT (sqlqueue_jobs.headers IS NOT NULL AND sqlqueue_jobs.headers LIKE :headers_2) AS anon_2
+        FROM sqlqueue_jobs
+        WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id AND sqlqueue_jobs.unique_key = sqlqueue_keys."key"
+    ) AS overdue,
     sqlqueue_keys.expires_at IS NOT NULL
         AND sqlqueue_keys.expires_at > (strftime('%Y-%m-%d %H:%M:%f', 'now') || '000') AS kept
 FROM sqlqueue_keys
