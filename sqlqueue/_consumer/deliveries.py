@@ -19,6 +19,7 @@ from .._driver.claim import MAX_LEASE, MIN_LEASE
 from .._driver.renew import read_lease_end
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
+from .._jobs.endings import LEAVING
 from .._jobs.failure import NOT_RECORDED, Failure
 from .._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
 from .._jobs.options import check_integer, check_queue_name
@@ -180,8 +181,9 @@ class Deliveries:
         until = self._clock() + DEFAULT_LEASE / 6
         group = [Settlement(delivery, outcome, report)]
         replaceable = {delivery.id} if delivery.unique else set()
+        stays = outcome.status not in LEAVING  # a release waits for no key, which the caller itself may have locked
         while True:
-            results = self.consumer.writer.settle(group, worker=host_name(), replaceable=replaceable)
+            results = self.consumer.writer.settle(group, worker=host_name(), is_last_try=stays, replaceable=replaceable)
             if results.settled:
                 self.follow_up(FollowUp(results.batches))
                 self._listeners.emit_outcome(delivery, host_name(), results.replaced.get(delivery.id, outcome))

@@ -78,7 +78,7 @@ class OutcomeWriter:
         Each succeeds or fails alone. The caller has to fold the batches of the result.
 
         Args:
-            is_last_try: let jobs end although their unique keys are locked elsewhere.
+            is_last_try: settle jobs although their unique keys are locked elsewhere.
             handover: also lease jobs that have waited for these.
             replaceable: the ids of unique jobs that end if they have been replaced. The caller has to report that.
         """

@@ -27,7 +27,7 @@ from .._lifecycle.rewriting import rewrite_rows
 from .._lifecycle.suspensions import suspension_delays
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
-from .._unique.freeing import lock_replaced
+from .._unique.replaced import lock_replaced
 from .._waiting.admission import Admission
 from .._waiting.gate import keys_of
 from .._waiting.holds import end_holds
@@ -104,7 +104,7 @@ def settle(
 
     Args:
         worker: who has run them, for the failed table.
-        is_last_try: let jobs end although their unique keys are locked elsewhere. Otherwise they would run again.
+        is_last_try: settle jobs although their unique keys are locked elsewhere. Otherwise they would run again.
         repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as
             such a try would have left it, the job counts as settled. The values are that try's `Results.replaced`.
         replaceable: the ids of unique jobs that end instead of returning to the queue, if they have been replaced.
@@ -132,10 +132,14 @@ def settle(
         set_marks(connection, tables, marked, marked=False)
     staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
     if replaceable:
-        results.replaced = _end_replaced(transition, [job for job in staying if job.delivery.id in replaceable], worker)
-        staying = [settlement for settlement in staying if settlement.delivery.id not in results.replaced]
+        found = lock_replaced(connection, tables, [job.id for job, _, _ in staying if job.id in replaceable])
+        results.replaced = _end_replaced(transition, staying, found.replacements, worker)
+        if not is_last_try:  # once the job is released, its replacement would wait for its whole delay
+            results.blocked.update(found.undecided)
+        left_out = results.blocked.union(results.replaced)
+        staying = [settlement for settlement in staying if settlement.delivery.id not in left_out]
     endings = [Ending.of(job, outcome, worker, report) for job, outcome, report in ours if outcome.status in LEAVING]
-    results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
+    results.blocked |= transition.remove(endings, ignore_locked_keys=is_last_try)
     if marked:  # a blocked job stays leased, and its worker may still die
         set_marks(connection, tables, [delivery for delivery in marked if delivery.id in results.blocked], marked=True)
     results.settled |= {settlement.delivery.id for settlement in ours} - results.blocked
@@ -156,11 +160,12 @@ def settle(
     return results
 
 
-def _end_replaced(transition: Transition, staying: Sequence[Settlement], worker: str) -> dict[int, Outcome]:
+def _end_replaced(
+    transition: Transition, staying: Sequence[Settlement], replacements: Mapping[int, int], worker: str
+) -> dict[int, Outcome]:
     """
     Discard those of the jobs that were replaced while they were leased. Returns their new outcomes.
     """
-    replacements = lock_replaced(transition.connection, transition.tables, [job.id for job, _, _ in staying])
     outcomes = {}
     endings = []
     errors: dict[int, tuple[int, str | None, str]] = {}

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, by_primary_key, database_of, has_steps, in_groups, now
+from .._database import Database, database_of, in_groups, now
 from .._database.dialects.turnstile import note_locked
 from .._database.schema import Query, Tables, built_once
 from .._driver.edit import clear_unique_keys
@@ -27,7 +27,6 @@ __all__ = [
     "free_key_waiting",
     "free_keys",
     "free_keys_at_start",
-    "lock_replaced",
     "return_keys",
     "start",
 ]
@@ -74,28 +73,6 @@ def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> 
         until_started={row.job_id for row in ours if row.owner == UNTIL_STARTED},
         replaced={id for id, name in names.items() if owners.get(name, id) != id},
     )
-
-
-def lock_replaced(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, int]:
-    """
-    Find those of the locked jobs that a push would have replaced in place, had they not been leased.
-
-    Their keys are locked too, so that no replacement is removed meanwhile. A job whose key is locked elsewhere is left
-    out: that transaction may be deleting its replacement.
-
-    Returns:
-        The ids of the replacements, by the ids of the old jobs.
-    """
-    if not ids:
-        return {}
-    database = database_of(connection.dialect)
-    rows = connection.execute(_replacements(tables, database), {"ids": ids})
-    seen = [row for row in rows if row.replacement is not None]
-    if not seen:
-        return {}
-    locked = connection.execute(_locking_keys(tables, database), {"ids": sorted({row.unique_key for row in seen})})
-    owners = {row.key: row.job_id for row in locked}
-    return {row.id: row.replacement for row in seen if owners.get(row.unique_key) == row.replacement}
 
 
 def return_keys(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> None:
@@ -214,21 +191,6 @@ def _end_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[A
 def _key_names(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
     return sa.select(jobs.id, jobs.unique_key).where(database.among(jobs.id), jobs.unique_key.is_not(None))
-
-
-@built_once
-def _replacements(tables: Tables, database: Database) -> Query:
-    jobs = tables.jobs.c
-    keys = tables.keys.c
-    new = tables.jobs.alias("new_job").c
-    # Not joins, for which PostgreSQL reads all jobs if it last counted none.
-    owner = sa.select(new.id).where(new.id == keys.job_id).correlate(tables.keys).scalar_subquery()
-    replacement = sa.select(owner).where(keys.key == jobs.unique_key, keys.job_id != jobs.id).scalar_subquery()
-    is_replaceable = jobs.chain.is_(None) & jobs.batch_id.is_(None) & ~has_steps(tables.jobs)
-    # An expired job can lose its key to any push. The next claim ends it as `on_deadline` says.
-    is_in_time = jobs.deadline.is_(None) | (jobs.deadline > now())
-    query = sa.select(jobs.id, jobs.unique_key, replacement.label("replacement"))
-    return by_primary_key(query.where(database.among(jobs.id), is_replaceable, is_in_time), tables.jobs)
 
 
 @built_once

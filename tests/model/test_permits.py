@@ -141,7 +141,7 @@ FAULTS = {
     "a cancelled job holds up nobody": ("replacements", f"{WAITING}.replacements.current_holds", lambda *arguments: set(), "U1 .* runs"),
     "a deleted replacement frees the key": ("replacements", "sqlqueue._lifecycle.transition.return_keys", nothing, "U1 .* starts"),
     "a second replacement forgets the first job": ("replacements", "sqlqueue._driver.insert.OldJob.replaces", (), "U1 .* starts"),
-    "a replaced job runs again": ("replacements", "sqlqueue._consumer.settlements.lock_replaced", lambda *arguments: {}, "U1 .* run again"),
+    "a replaced job runs again": ("replacements", "sqlqueue._consumer.settlements._end_replaced", lambda *arguments: {}, "U1 .* run again"),
     "an ending wakes no replacement": ("replacements", "sqlqueue._unique.freeing.FreedKeys.replaced", frozenset(), LATE),
 }
 GATE_FAULTS = ("waiters ignore priorities", "a replacement does not wait")

@@ -323,7 +323,7 @@ def test_it_stays_if_its_replacement_is_cancelled_before_the_key_is_locked(queue
 
 
 @pytest.mark.parametrize(("end", "last"), [("commit", 2), ("rollback", 1)])
-def test_it_runs_once_more_if_the_push_was_still_open(queue, engine, job, running, row_locks, end, last):
+def test_a_release_by_hand_does_not_wait_for_an_open_push(queue, engine, job, running, row_locks, end, last):
     with Session(engine) as session:
         job.push(session, 2)
         queue.release(running)
@@ -332,6 +332,40 @@ def test_it_runs_once_more_if_the_push_was_still_open(queue, engine, job, runnin
     assert again.id == running.id
     queue.release(again)
     assert versions(claim(queue)) == [last]
+
+
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.parametrize("was_replaced", [False, True])
+def test_a_worker_waits_for_the_outcome_of_an_open_push(queue, engine, job, row_locks, was_replaced, end):
+    push(queue, job, 1)
+    with SteppedWorker(queue) as worker, Session(engine) as session:
+        hold(worker)
+        if was_replaced:
+            push(queue, job, 2)
+        job.push(session, 3)
+        worker.advance(2)
+        assert not worker.counts
+        getattr(session, end)()
+        worker.advance(2)
+    assert worker.counts == ({"discarded": 1, "done": 1} if was_replaced or end == "commit" else {"released": 1})
+
+
+def test_a_worker_does_not_wait_for_an_open_duplicate(queue, engine, job, row_locks):
+    push(queue, job, 1)
+    with SteppedWorker(queue) as worker, Session(engine) as session:
+        hold(worker)
+        assert not job.options(on_conflict="keep").push(session, 2).created
+        worker.advance(0.3)
+        assert worker.counts == {"released": 1}
+
+
+def test_a_worker_that_has_to_stop_releases_it_despite_an_open_push(queue, engine, job, row_locks):
+    old = push(queue, job, 1)
+    with Session(engine) as session, SteppedWorker(queue) as worker:
+        hold(worker)
+        job.push(session, 2)
+        worker.advance(0.3)
+    assert queue.lookup(old).state == "delayed"
 
 
 @pytest.mark.parametrize("fault", [apply_and_lose, lose])
@@ -375,7 +409,7 @@ def test_a_stale_delivery_does_not_end_it(queue, observer, job, running):
     assert claim(queue) == []
 
 
-@pytest.mark.parametrize(("options", "reads"), [({}, 0), ({"unique": "k"}, 1)])
+@pytest.mark.parametrize(("options", "reads"), [({}, 0), ({"unique": "k"}, 2)])
 def test_only_the_release_of_a_unique_job_reads_a_key(queue, options, reads):
     push(queue, queue.job(name="index", **options)(lambda version: None), 1)
     (running,) = claim(queue)

@@ -159,6 +159,11 @@ class MySQL(Database):
         # InnoDB would lock any other row that it reads.
         return by_primary_key(query.prefix_with("STRAIGHT_JOIN"), table), listed
 
+    def lock_shared(self, connection: sa.Connection, query: Query) -> Query:
+        # Older versions of SQLAlchemy write MariaDB's words for MySQL too, which refuses SKIP LOCKED after them.
+        words = "LOCK IN SHARE MODE" if getattr(connection.dialect, "is_mariadb", False) else "FOR SHARE"
+        return query.suffix_with(f"{words} SKIP LOCKED")
+
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
         The ids are joined as a table.
