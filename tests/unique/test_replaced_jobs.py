@@ -350,6 +350,17 @@ def test_a_worker_waits_for_the_outcome_of_an_open_push(queue, engine, job, row_
     assert worker.counts == ({"discarded": 1, "done": 1} if was_replaced or end == "commit" else {"released": 1})
 
 
+def test_it_runs_once_more_if_the_push_has_an_old_snapshot(queue, engine, job, running, row_locks):
+    with engine.execution_options(isolation_level="REPEATABLE READ").begin() as connection:
+        connection.execute(tables_of(queue).jobs.select()).all()
+        queue.release(running)
+        assert job.push(connection, 2).created
+    (again,) = claim(queue)
+    assert again.id == running.id
+    queue.release(again)
+    assert versions(claim(queue)) == [2]
+
+
 def test_a_worker_does_not_wait_for_an_open_duplicate(queue, engine, job, row_locks):
     push(queue, job, 1)
     with SteppedWorker(queue) as worker, Session(engine) as session:
