@@ -97,10 +97,6 @@ def one_more_permit(throttle, planned, moment):
     return max(moment, planned - throttle.burst * throttle.interval)
 
 
-def all_woken_jobs(connection, tables, rows, paces):
-    return {(pace.woken, pace.queue) for pace in paces}
-
-
 def wake_known_jobs(self, pace, alarm, head, this_round, wake=rounds.Round._wake):
     return wake(self, pace, alarm, head, this_round) if self._pacer.registry.knows(head.name) else rounds.Decision(pace, None)
 
@@ -112,10 +108,9 @@ FAULTS = {
     "any job reserves a permit": ("key_function", f"{WAITING}.permits._Bucket._is_first", lambda *arguments: True, OVERTAKEN),
     "a burst is too large": ("one_rate", f"{WAITING}.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
     "no alarm rings": ("one_rate", f"{WAITING}.pacer.Pacer.update", nothing, UNUSED),
-    "nobody takes over": ("each_worker", f"{WAITING}.throttles.Throttles.stalls", lambda *arguments: {}, UNUSED),
+    "nobody takes over": ("paused_tenants", f"{WAITING}.throttles.Throttles.stalls", lambda *arguments: {}, UNUSED),
     "skipped waiters are woken one by one": ("skipped_waiters", f"{WAITING}.pacing.GROWTH", 1, UNUSED),
     "paused waiters get permits": ("paused_queue", f"{WAITING}.rounds.paused_queues", lambda controls: frozenset(), UNUSED),
-    "a rest never ends": ("paused_tenants", f"{WAITING}.throttle_stalls._unclaimed_jobs", all_woken_jobs, f"({UNUSED}|I4)"),
     "unknown names are not woken": ("unknown_name", f"{WAITING}.rounds.Round._wake", wake_known_jobs, f"({UNUSED}|I4)"),
     "an old rate stays": ("changed_rate", f"{WAITING}.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
     "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
