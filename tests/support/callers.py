@@ -4,6 +4,7 @@ What the tests of overlapping pushes share: callers with transactions of their o
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from threading import Barrier
@@ -15,6 +16,7 @@ from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import Job, Key, Pushed, Queue
 from tests.support.internals import database_of, tables_of
+from tests.support.process_list import process_table
 from tests.support.producers import ORDERS, is_conflict, wait_at_most
 from tests.support.workers import PATIENCE
 
@@ -88,3 +90,12 @@ def until_it_commits(caller: Connection, work: Callable[[], T]) -> tuple[T, int]
             if not is_conflict(error):
                 raise
     raise AssertionError("twenty conflicts in a row")
+
+
+def is_waiting(observer, session):
+    """Whether a session waits for a named lock or a row. The table `innodb_trx` is a cache that polling keeps stale."""
+    with observer.connect() as connection:
+        state = connection.exec_driver_sql(f"SELECT state FROM {process_table(observer)} WHERE id = {session}").scalar()
+        status = connection.exec_driver_sql("SHOW ENGINE INNODB STATUS").one()[2]
+    transactions = status.partition("\nTRANSACTIONS\n")[2]
+    return state == "User lock" or re.search(rf"LOCK WAIT .*\n\w+ thread id {session},", transactions) is not None

@@ -19,14 +19,13 @@ from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock
 from tests.support.accounts import account  # noqa: F401  # a fixture
 from tests.support.async_drivers import ASYNC_DRIVERS
-from tests.support.callers import Callers, take_a_snapshot, until_it_commits
+from tests.support.callers import Callers, is_waiting, take_a_snapshot, until_it_commits
 from tests.support.encryption import key
 from tests.support.internals import own_database, set_turnstile_wait, tables_of
 from tests.support.producers import make_orders, statements
 from tests.support.rows import Trap, at_commit, at_statement, change, expire, failed_in, holding, jobs_in, keys_in, listening, lock_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, eventually
-from tests.unique.test_unique_deadlocks import is_waiting
 
 on_servers = pytest.mark.databases("postgresql", "mysql", "mariadb")
 

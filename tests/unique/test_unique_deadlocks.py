@@ -18,9 +18,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, Key, batch
 from tests.support.async_drivers import ASYNC_DRIVERS
-from tests.support.callers import Callers, complete_everything, take_a_snapshot
+from tests.support.callers import Callers, complete_everything, is_waiting, take_a_snapshot
 from tests.support.internals import database_of, own_database, set_turnstile_wait, sweep_keys, tables_of
-from tests.support.process_list import process_table
 from tests.support.producers import job_ids, make_orders, statements
 from tests.support.workers import PATIENCE, eventually
 
@@ -64,15 +63,6 @@ class Race:
 
     def results(self):
         return [future.result(PATIENCE) for future in self._futures]
-
-
-def is_waiting(observer, session):
-    """Whether a session waits for a named lock or a row. The table `innodb_trx` is a cache that polling keeps stale."""
-    with observer.connect() as connection:
-        state = connection.exec_driver_sql(f"SELECT state FROM {process_table(observer)} WHERE id = {session}").scalar()
-        status = connection.exec_driver_sql("SHOW ENGINE INNODB STATUS").one()[2]
-    transactions = status.partition("\nTRANSACTIONS\n")[2]
-    return state == "User lock" or re.search(rf"LOCK WAIT .*\n\w+ thread id {session},", transactions) is not None
 
 
 def named_locks_of(connection):

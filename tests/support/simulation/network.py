@@ -29,6 +29,8 @@ CLOCKS = {
 """How a statement reads the clock, and the constant that replaces it. No column has the clock as its default."""
 REFUSED, SILENT, LOST_ANSWER = "refused", "silent", "lost answer"
 """Kinds of trouble: statements fail at once, statements hang, a COMMIT gets no answer."""
+FRESH_READ = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
+"""With this a push begins a read on a second connection."""
 
 
 @dataclass
@@ -50,6 +52,8 @@ class Effects:
     changes_jobs: bool = False
     changes_rows: bool = False
     notifies: bool = False
+    is_nested: bool = False
+    """It only reads for a transaction that holds locks, and counts as a part of that."""
 
 
 class Network:
@@ -107,12 +111,13 @@ class Network:
         scheduler, driver = self._scheduler, connection.connection.dbapi_connection
         clock, constant = CLOCKS[connection.dialect.name]
         if (thread := scheduler.current) is not None and thread.process.latency:
-            if driver not in self._open:
+            is_nested = thread.holds_locks and statement == FRESH_READ
+            if driver not in self._open and not is_nested:
                 self._travel(thread)
             if not self._gets_through(thread.process):
                 raise sa.exc.OperationalError(statement, None, _lost(connection.dialect))
             thread.transactions += driver not in self._open
-            self._open.setdefault(driver, Effects())
+            self._open.setdefault(driver, Effects(is_nested=is_nested))
             thread.holds_locks |= _locks(statement)
             scheduler.spend(self._statement_time if clock in statement else 0)
         if clock in statement:
@@ -167,9 +172,10 @@ class Network:
 
     def _end(self, connection: Any) -> None:
         thread = self._scheduler.current
-        if self._open.pop(getattr(connection, "dbapi_connection", connection), None) is not None and thread is not None:
+        effects = self._open.pop(getattr(connection, "dbapi_connection", connection), None)
+        if effects is not None and thread is not None:
             thread.transactions -= 1
-            thread.holds_locks = False
+            thread.holds_locks = effects.is_nested
 
     def _travel(self, thread: Thread) -> None:
         self._scheduler.sleep(thread.process.latency * self._random.random() ** 2)
