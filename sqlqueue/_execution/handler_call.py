@@ -387,9 +387,11 @@ class HandlerCall:
         run.arguments = None  # they may be large, and the job is held until it is settled
         run.step_source = None
         advice = None
+        failed_steps: Sequence[str] = ()
         if self.steps is not None:
             self.steps.close()
             advice = self.steps.advice
+            failed_steps = self.steps.origins.close(error)
             self.steps = None
         if run.sessions is not None:
             error = run.sessions.checked_ending(error)
@@ -406,6 +408,7 @@ class HandlerCall:
             halted_by=run.halted_by,
             is_halt_final=run.is_halt_final,
             advice=advice,
+            failed_steps=failed_steps,
             fault=run.fault,
             has_begun=self._has_begun,
             has_raised=self._has_raised,

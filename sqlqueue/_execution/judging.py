@@ -91,6 +91,8 @@ class Raised:
     """That error fails the job, whatever attempts are left."""
     advice: str | None
     """The handler has raised a step's error that each attempt would repeat. This says what to do instead."""
+    failed_steps: Sequence[str]
+    """The names of the steps that have raised `error`, or its causes."""
     fault: Fault | None
     """See `HandlerRun.fault`."""
     has_begun: bool
@@ -230,6 +232,8 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
     if (origin := cause_of(error)) is not error:
         original = Failure.from_exception(origin, reason, with_message=with_message)
         failure = replace(original, traceback=failure.traceback)
+    if result.failed_steps and not result.is_sensitive:  # a name may hold an argument
+        failure = _with_steps(failure, result.failed_steps)
     if result.advice is not None:
         failure = replace(failure, message=f"{failure.message} ({result.advice})".lstrip())
     if type(error) is Resent:
@@ -238,6 +242,15 @@ def _judge_error(result: Raised, error: BaseException, fault: Fault | None) -> O
     if fault in EXCUSED:
         return retry_for_free(registry, jobs, fault, one_line(failure.last_error), delay=delay)[0]
     return use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)
+
+
+def _with_steps(failure: Failure, names: Sequence[str]) -> Failure:
+    """
+    Name the step before the message, because lists and log lines show only its beginning.
+    """
+    others = f" and {len(names) - 1:,} more" if len(names) > 1 else ""
+    place = f"in the step {names[0]!r}{others}"
+    return replace(failure, message=f"{place}: {failure.message}" if failure.message else place)
 
 
 def _released(delivery: Delivery, error: BaseException, delay: float) -> Outcome:

@@ -231,10 +231,11 @@ def _hide_parameters(error: BaseException) -> None:
                 link.hide_parameters = True  # type: ignore[attr-defined]
 
 
-def chain(error: BaseException) -> Iterator[BaseException]:
+def chain(error: BaseException, *, with_contexts: bool = True) -> Iterator[BaseException]:
     """
     The exception, its causes and contexts, and the members of groups.
     """
+    names = ("exceptions", "__cause__", "__context__") if with_contexts else ("exceptions", "__cause__")
     seen: set[int] = set()
     waiting = [error]
     while waiting:
@@ -243,7 +244,7 @@ def chain(error: BaseException) -> Iterator[BaseException]:
             continue
         seen.add(id(link))
         yield link
-        for name in ("exceptions", "__cause__", "__context__"):
+        for name in names:
             with contextlib.suppress(BaseException):  # an application's exception may override any attribute
                 found: Any = getattr(link, name, ())
                 linked = found if name == "exceptions" else (found,)

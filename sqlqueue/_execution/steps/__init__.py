@@ -9,6 +9,7 @@ Runs the steps and waits of a handler.
     waits.py          sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run
     results.py        a step's result as JSON
     errors.py         which errors are stored, and when they end the job; stored_errors.py has their format
+    origins.py        which step has failed the run, and its traceback without our frames
     uncommitted.py    steps that write in a transaction of the handler, which own_sessions.py finds
     drift.py          warns when a run differs from the job's record; checksums.py compares arguments
 """

@@ -28,6 +28,7 @@ from .calls import StepCalls
 from .drift import warn, warn_of_drift, warn_of_leftovers
 from .errors import StepErrors
 from .history import StepHistory
+from .origins import ErrorOrigins
 from .own_sessions import OwnSessions
 from .suspending import StillWaiting, suspend
 from .turns import DatabaseTurns
@@ -50,6 +51,7 @@ class RunSteps:
     ) -> None:
         self.advice: str | None = None
         """What to do about the handler's error, if another attempt cannot help."""
+        self.origins = ErrorOrigins()
         self._run = run
         self._database = database
         self._sessions = sessions
@@ -141,6 +143,7 @@ class RunSteps:
             suspend(self._run, [waiting.wait])
         except Exception as error:
             self._errors.note_raised(name, error)
+            self.origins.note(kind, name, error)
             raise
         finally:
             self._in_thread.release()
@@ -166,8 +169,10 @@ class RunSteps:
                     branches.unwind()
                     raise Halted from None
                 self._errors.note_raised(name, error)
+                self.origins.note(kind, name, error)
                 raise
-        except asyncio.CancelledError:
+        except asyncio.CancelledError as cancellation:
+            self.origins.note(kind, name, cancellation)  # it becomes the cause of a timeout
             is_replayed_step = branches.is_in_branch and self._history.position(Kind.STEP, name) is not None
             if not (is_replayed_step or branches.is_failing):
                 self._errors.note_interruption(name)
