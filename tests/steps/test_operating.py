@@ -53,8 +53,8 @@ def test_the_timeline_has_each_step_and_says_what_the_job_waits_for(shop, comman
     shop.drain()
     assert timeline_of(command, id) == [
         "pushed",
-        *("attempt 1 failed", "ConnectionError: it is down", "the step «reserve» ended"),
-        *("attempt 1 failed", "ConnectionError: it is down", "the step «bill» ended"),
+        *("attempt 1 failed", "ConnectionError: in the step 'reserve': it is down", "the step «reserve» ended"),
+        *("attempt 1 failed", "ConnectionError: in the step 'bill': it is down", "the step «bill» ended"),
         *("the step «<b>mail» failed", "ConnectionError: it is down"),
         *("the signal «coupon» timed out", "the children of «quotes» ended", "waits for the signal «paid:7»"),
     ]
@@ -68,6 +68,13 @@ def test_the_timeline_has_each_step_and_says_what_the_job_waits_for(shop, comman
     assert ("&lt;b&gt;mail" in text, "<b>mail" in text, f'href="/batches/{join.batch}"' in text) == (True, False, True)
     shop.cancel(id)
     assert timeline_of(command, id)[-3:-1] == ["was waiting for the signal «paid:7»", "failed permanently (cancelled)"]
+
+
+def test_the_pages_name_the_step_that_has_failed_the_job(shop):
+    id = start(shop, lambda context: context.step("<b>page 2", failing(1)), max_attempts=1)
+    shop.drain()
+    for path in (f"/jobs/{id}", "/jobs?state=failed", f"/failed/{id}/retry"):
+        assert "in the step &#39;&lt;b&gt;page 2&#39;: it is down" in page(shop, path)
 
 
 def test_a_released_job_with_a_checkpoint_does_not_look_new(shop, command):
