@@ -18,16 +18,19 @@ from .._database.errors import is_busy_database
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._driver.states import has_lease
+from .._driver.wait import lock_delayed
 from .._jobs.options import check_id, check_queue_name
 from .._jobs.registry import Registry
+from .._jobs.steps import Kind
 from .._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
 from .._lifecycle.suspensions import run_now
 from .._lifecycle.transition import FollowUp, Transition
 from ..errors import LockTimeout
 from .cutoffs import last_queued_id
+from .step_queries import StepInfo, open_waits
 from .tree_cancellation import TreeCancellation
 
-__all__ = ["Controls"]
+__all__ = ["Controls", "lock_open_waits"]
 
 T = TypeVar("T")
 
@@ -115,6 +118,28 @@ class Controls:
         """
         tables = self._database.tables
         return self._database.write(partial(run_now, tables=tables, id=check_id(id), skips_sleep=skip_wait))
+
+    def end_sleep(self, id: int, is_meant: Callable[[StepInfo], bool]) -> bool:
+        """
+        `run_now` with `skip_wait`, but only while the job is in a sleep that the caller means. It is safe to repeat.
+        """
+        tables = self._database.tables
+
+        def write(connection: sa.Connection) -> bool:
+            sleeps = [wait for wait in lock_open_waits(connection, tables, id) if wait.kind == Kind.SLEEP]
+            return any(map(is_meant, sleeps)) and run_now(connection, tables, id, skips_sleep=True)
+
+        check_id(id)
+        return self._database.write(write)
+
+
+def lock_open_waits(connection: sa.Connection, tables: Tables, id: int) -> Sequence[StepInfo]:
+    """
+    Lock a delayed job so that it cannot go on, and return its waits. Any other job has none.
+    """
+    if lock_delayed(connection, tables, id) is None:
+        return ()
+    return open_waits(connection, tables, [id]).get(id, ())
 
 
 @contextmanager

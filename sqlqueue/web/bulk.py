@@ -11,6 +11,8 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
 from itertools import islice
 from typing import TypeAlias
 
@@ -24,6 +26,7 @@ from .._admin.retry_reports import RetryReport
 from .._database import in_groups
 from .._database.connections.reporting import OutOfTime
 from .._jobs.failure import Reason
+from .._jobs.parsing import parse_timestamp
 from .._jobs.steps import Kind
 from .._queue import Queue
 from .._telemetry.logs import log
@@ -33,6 +36,7 @@ from .view import FILTER_FIELDS, Rendering, View
 
 __all__ = ["ACTIONS", "change_many"]
 
+CARRIED_OVER = (*FILTER_FIELDS, "do", "all", "back", "last_id", "asleep_at")
 STEP_SECONDS = 1.0
 MIN_RATE = 0.1
 MAX_RATE = 1_000_000
@@ -90,8 +94,7 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
     if wanted.state == "all" or not wanted.covers(tables, table):
         raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
-    carried_over = (*FILTER_FIELDS, "do", "all", "back", "last_id")
-    fields: dict[str, object] = {name: given[name] for name in carried_over if name in given}
+    fields: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
     page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
     total = 1 if len(ids) == 1 else view.integer("total")
     if total is None:
@@ -106,6 +109,7 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         if is_run:
             page["waiting"] = _count_suspended(view, ids, wanted, WAITS)
             page["sleeping"] = _count_suspended(view, ids, wanted, (Kind.SLEEP,))
+            fields["asleep_at"] = view.parts.database.now().isoformat()
             if page["waiting"] == total and not page["sleeping"]:
                 return "nothing was changed, because these jobs wait for signals, mailboxes or their children"
         title = f"{action.verb} {plural(total, 'job')}?"
@@ -146,13 +150,25 @@ def _applying(
     view: View, action: Action, wanted: JobFilter, report: RetryReport, *, skips_cancelled: bool, skips_sleeps: bool
 ) -> Apply:
     failures = FailedJobs(view.parts.database, view.parts.changed_retries, cutoff=wanted.before, report=report)
+    counted = view.parameters.get("asleep_at")
+    asleep_at = None if counted is None else parse_timestamp(counted, "asleep_at")
     changes: dict[Action, Apply] = {
         ACTIONS["retry"]: lambda group: failures.retry(id=group, skip_cancelled=skips_cancelled),
         ACTIONS["forget"]: lambda group: failures.forget(id=group),
         ACTIONS["cancel"]: lambda group: _cancel(view.queue, group),
-        ACTIONS["run"]: lambda group: sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in group),
+        ACTIONS["run"]: lambda group: _run(view, group, asleep_at, skips_sleeps=skips_sleeps),
     }
     return changes[action]
+
+
+def _run(view: View, ids: Sequence[int], asleep_at: datetime | None, *, skips_sleeps: bool) -> int:
+    """
+    Make jobs due. A sleep that began after the confirmation page is left, because the form may be sent twice.
+    """
+    if asleep_at is None or not skips_sleeps:
+        return sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in ids)
+    end_sleep = partial(view.parts.controls.end_sleep, is_meant=lambda sleep: sleep.started_at <= asleep_at)
+    return sum(end_sleep(id) or view.queue.run_now(id) for id in ids)
 
 
 def _pin(view: View, wanted: JobFilter, fields: dict[str, object]) -> JobFilter:
