@@ -46,10 +46,13 @@ class Drained(Recorded[JobRun]):
         """
         Check that at least one job ran and that all of them are done.
 
+        A job may have waited or been released before that, but no attempt may have failed.
         The first error of a handler is the cause of the AssertionError.
         """
         __tracebackhide__ = True
-        others = [run for run in self._records if run.status != Status.DONE]
+        last_runs = {(run.shard, run.id): run for run in self._records}
+        judged = [run for run in self._records if run.status != Status.RELEASED or run is last_runs[run.shard, run.id]]
+        others = [run for run in judged if run.status != Status.DONE]
         if others:
             error = next((run.error for run in others if run.error is not None), None)
             raise AssertionError("not all jobs were done:" + "".join(f"\n  {run}" for run in others)) from error

@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, NotConfigured, Queue
-from sqlqueue.testing import Clock
-from tests.support.steps import ENTRIES, count, send, statuses, write
+from sqlqueue.testing import Clock, Drained, JobRun
+from tests.support.steps import ENTRIES, count, failing, send, start, statuses, write
 
 
 def register(queue, ended):
@@ -80,3 +80,37 @@ def test_a_handler_that_is_called_directly_runs_plain_steps_and_skips_sleeps():
     for call in (lambda: context.step("write", write, "a"), lambda: context.wait_for("paid"), lambda: context.join("children", [])):
         with pytest.raises(RuntimeError, match="push the job and call queue"):
             call()
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("stopping", [False, True])
+def test_a_job_that_has_waited_and_ended_is_done(shop, stopping):
+    child = shop.job(name="child")(lambda: None)
+    start(shop, lambda context: (context.step("first", lambda: None), context.join("all", [child.bind()])))
+    drained = shop.drain(stopping=stopping)
+    assert "released" in statuses(drained)
+    drained.assert_all_done()
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("status", ["released", "retrying"])
+def test_a_job_that_still_waits_or_has_raised_is_not_done(shop, status):
+    child = shop.job(name="child")(lambda: None)
+    upload = failing(1)
+
+    def flow(context):
+        context.join("all", [child.bind()])
+        if status == "released":
+            context.sleep("nap", 600)
+        context.step("upload", upload)
+
+    start(shop, flow)
+    with pytest.raises(AssertionError, match=rf"not all jobs were done:\n  flow\(\), attempt 1: {status} .*$"):
+        shop.drain().assert_all_done()
+
+
+def test_a_job_that_waits_is_not_mistaken_for_one_with_its_id_on_another_shard():
+    waiting = JobRun(1, "flow", "default", 1, {}, "released", shard="east")
+    done = JobRun(1, "flow", "default", 1, {}, "done", shard="west")
+    with pytest.raises(AssertionError, match="released"):
+        Drained([waiting, done]).assert_all_done()
