@@ -15,6 +15,7 @@ import sqlalchemy as sa
 
 from .._database import wake_workers
 from .._database.schema import Tables
+from .._driver.edit import store_json
 from .._driver.failed import failed_tokens
 from .._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
 from .._driver.states import held_ids, lock_leases, read_leases, returned_token
@@ -214,6 +215,9 @@ def _end_leases(
         if findings != job.stored_findings:
             learned[job.id] = findings
     store_findings(connection, tables, learned)
+    if waits:
+        progress = {job.id: report.progress for job, outcome, report in staying if outcome.wait and report.progress}
+        store_json(connection, tables, "progress", progress)
     if released:
         release_jobs(connection, tables, released)
         # This worker may be full or gone when they are due, and the others poll rarely.

@@ -20,7 +20,7 @@ from .._database.dialects.mysql import MySQL
 from .._database.dialects.postgresql import AMONG_IDS, PostgreSQL, id_array
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
-from .states import FENCE, fence, old_position, returned_token, wait_mark
+from .states import FENCE, SUSPENSIONS, fence, old_position, returned_token, wait_mark
 
 __all__ = [
     "ReleasedJob",
@@ -143,11 +143,13 @@ def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[Relea
         alike[job.delay, job.error, job.wait_reason].append(job.id)
     single = []
     for (delay, error, wait_reason), ids in alike.items():
+        mark = wait_reason and wait_mark(wait_reason)
         values = {
             "delay": microseconds(delay),
             "unused": int(error is None),
             "error": error and database.storable(connection, error),
-            "reason": wait_reason and wait_mark(wait_reason),
+            "reason": mark,
+            "suspended": int(mark in SUSPENSIONS),
         }
         if len(ids) == 1:
             single.append({**values, "row": ids[0]})
@@ -169,7 +171,8 @@ def _releasing(tables: Tables, database: Database, are_several: bool) -> sa.Upda
         available_at=after(sa.bindparam("delay")),
         attempts=sa.case((jobs.attempts >= unused, jobs.attempts - unused), else_=jobs.attempts),
         last_error=sa.func.coalesce(sa.bindparam("error", type_=sa.Text()), jobs.last_error),
-        progress=None,
+        # A suspended job goes on where it was. Any other starts over.
+        progress=sa.case((sa.bindparam("suspended", type_=sa.Integer()) == 1, jobs.progress)),
     )
 
 

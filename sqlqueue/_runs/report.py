@@ -50,7 +50,7 @@ class RunReport(NamedTuple):
     started: float | None = None
     ended: float | None = None
     progress: str | None = None
-    """The last progress, as JSON."""
+    """The last progress, as JSON. A suspended job has it too."""
     result: str | None = None
     """The handler's return value, as JSON."""
     result_error: str | None = None

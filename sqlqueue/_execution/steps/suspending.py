@@ -5,8 +5,10 @@ From the waits that have not ended to the suspension of their job.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import NoReturn
 
+from ..._arguments.serialization import to_json
 from ..._jobs.outcomes import Suspended, Suspension
 from ..._jobs.steps import Kind
 from ..._runs.halting import halt
@@ -37,5 +39,6 @@ def suspend(run: HandlerRun, waits: Sequence[Suspension]) -> NoReturn:
         mark = Kind.SIGNAL
     elif batches:
         mark = Kind.JOIN
-    run.held.note(wait_reason=mark)
+    progress = None if run.held.progress is None else to_json(asdict(run.held.progress))
+    run.held.note(wait_reason=mark, progress=progress)
     halt(run, Suspended(first._replace(keys=keys, batches=batches), first.ends - run.delivery.clock()))
