@@ -175,9 +175,9 @@ def test_a_call_of_the_library_inside_a_step_keeps_its_frames(shop):
     assert functions_in(failure.traceback)[:4] == ["handler", "<lambda>", "<lambda>", "run_now"]
 
 
-def test_an_error_that_is_its_own_cause_or_hides_it_is_reported(shop):
+def test_an_error_that_is_its_own_cause_or_hides_its_traceback_is_reported(shop):
     class Odd(Exception):
-        __cause__ = property(lambda self: 1 / 0)
+        __traceback__ = property(lambda self: 1 / 0)
 
     def flow(context):
         with suppress(ConnectionError):

@@ -37,6 +37,14 @@ def sleep_twice(context):
     context.sleep("second", 600)
 
 
+async def sleep_beside_a_signal(context):
+    async def sleep():
+        await context.sleep_async("first", 600)
+        await context.sleep_async("second", 600)
+
+    await asyncio.gather(context.wait_for_async("paid"), sleep())
+
+
 @pytest.mark.parametrize(("first", "second"), [("day 1", "day 2"), ("nap ", "nap"), ('<"Nap"> 😴', '<"nap"> 😴')])
 def test_the_button_ends_only_the_sleep_that_its_page_has_shown(shop, client, first, second):
     id = start(shop, lambda context: (context.sleep(first, 600), context.sleep(second, 600)))
@@ -76,14 +84,14 @@ def test_a_form_of_release_0_6_ends_the_current_sleep(shop, client, path):
 def test_a_bulk_form_ends_only_the_sleeps_that_it_has_counted(shop, client):
     upload = failing(1)
     start(shop, lambda context: context.retrying(max_attempts=2, backoff=Fixed(600)).step("upload", upload))
-    ids = [start(shop, sleep_twice, name=name) for name in ("one", "two")]
+    ids = [start(shop, sleep_twice, name="plain"), start_async(shop, sleep_beside_a_signal, name="both")]
     shop.drain()
     client.get("/")
     question = client.post("/jobs/change", data={"token": client.cookies["sqlqueue_token"], "do": "run", "all": "yes"})
     form = form_in(question, "End the sleep") | {"skip_wait": "yes"}
     for _ in range(2):
         client.post("/jobs/change", data=form)
-        assert [waits(shop, id) for id in ids] == [["second"]] * 2
+        assert [waits(shop, id) for id in ids] == [["second"], ["paid", "second"]]
     assert upload.calls == 2
 
 
