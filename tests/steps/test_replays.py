@@ -325,3 +325,59 @@ def test_advice_for_a_sensitive_job_quotes_no_name(shop, caplog, trouble):
     shop.drain()
     assert caplog.text
     assert "hunter2" not in caplog.text + "".join(job.error_message for job in shop.failed.list())
+
+
+@dataclass
+class Declined(Exception):
+    code: int
+
+
+class BadStatus(Exception):
+    def __init__(self, *args):
+        self.headers = {"Authorization": "hunter2"}
+
+
+class VerboseStatus(BadStatus):
+    def __repr__(self):
+        return repr(self.headers)
+
+
+def reprs_in_two_runs(shop, error):
+    seen = []
+
+    def flow(context):
+        try:
+            context.step("bill", Mock(side_effect=error))
+        except Exception as caught:
+            seen.append(repr(caught))
+        context.sleep("nap", 60)
+
+    id = start(shop, flow)
+    shop.drain()
+    wake(shop, id)
+    shop.drain()
+    return seen
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        KeyError("card"),
+        TimeoutError(),
+        ValueError({"code": 402}),
+        FileNotFoundError(2, "No such file", "a.csv"),
+        Declined(code=402),
+        BadStatus(402, "declined"),
+        ExceptionGroup("both", [KeyError(1), OSError()]),
+    ],
+    ids=repr,
+)
+def test_a_stored_error_keeps_its_repr(shop, error):
+    assert reprs_in_two_runs(shop, error) == [repr(error)] * 2
+
+
+@pytest.mark.parametrize("error", [VerboseStatus(402), ExceptionGroup("all", [VerboseStatus(402)])])
+def test_a_repr_does_not_store_an_attribute_that_is_left_out(shop, observer, error):
+    assert len(reprs_in_two_runs(shop, error)) == 2
+    with observer.connect() as connection:
+        assert "hunter2" not in dump(connection, shop)

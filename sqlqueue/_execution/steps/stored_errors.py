@@ -84,6 +84,9 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
             stored |= _typed_attributes(found)
         kept = {name for part in ("attributes", "enums", "typed") for name in stored.get(part, ())}
         stored["lost"] = [name for name in vars(error) if name not in kept and _is_for_handler(type(error), name)]
+        # A repr may quote what is left out, such as the headers of a request.
+        if not (is_sensitive or stored["lost"]) and all("repr" in member for member in stored.get("members", ())):
+            stored["repr"] = clean_text(repr(error), MAX_TEXT)
     return stored
 
 
@@ -168,7 +171,7 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
         "_sqlqueue_replayed": True,
         "__init__": lambda self, *args: None,
         "__str__": lambda self: message,
-        "__repr__": lambda self: f"{name}({message!r})",
+        "__repr__": lambda self: stored.get("repr") or BaseException.__repr__(self),
         **{attribute: _LostAttribute() for attribute in stored.get("lost", ())},
     }
     error = Exception(message)
