@@ -6,10 +6,12 @@ It needs the extra `sentry`.
 
 from __future__ import annotations
 
+import logging
 import os
 import re
+import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import chain
@@ -25,7 +27,8 @@ from sentry_sdk.utils import event_from_exception
 from ._arguments.task_payloads import open_entry
 from ._jobs.delivery import Delivery
 from ._jobs.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
-from ._jobs.outcomes import Outcome, Status
+from ._jobs.failure import chain as linked_errors
+from ._jobs.outcomes import Outcome, Release, Status
 from ._telemetry import tracing
 from ._telemetry.logs import JOB_FIELDS, fields_of
 
@@ -38,11 +41,14 @@ PASSES_ARGUMENTS = re.compile(
     r"sqlqueue\._(admin|arguments|consumer|database|driver|lifecycle|patches|producer|schedules|workflows)\."
 )
 FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
+SENSITIVE_MARK = "_sqlqueue_sensitive"  # an attribute, since built-in errors allow no weak references
 
 _sdk: Any = sentry_sdk  # versions 2 and 3 differ in how they trace
 _is_untraced = ContextVar("sqlqueue_untraced", default=False)
 _reported: ContextVar[set[str]] = ContextVar("sqlqueue_reported")
 """The classes of the errors that Celery or Dramatiq has reported in this run."""
+_has_secrets: ContextVar[threading.Event] = ContextVar("sqlqueue_has_secrets")
+"""Whether this run is sensitive. Its tasks have copies of its scope, so they share this flag."""
 
 
 class SqlQueueIntegration(Integration):
@@ -67,6 +73,7 @@ class SqlQueueIntegration(Integration):
     def setup_once() -> None:
         tracing.tracer = _Tracer()
         add_global_event_processor(_process_event)
+        logging.getLogger("asyncio").addFilter(_hide_quoted_error)
         # This logger's lines about failures would be reported a second time, outside of the run.
         getattr(sentry_logging, "ignore_logger_for_events", sentry_logging.ignore_logger)("sqlqueue.jobs")
 
@@ -100,10 +107,20 @@ class _Tracer:
             _reported.set(reported)
             if open_entry(delivery.payload) is not None:
                 scope.add_event_processor(partial(_note_error, reported))
+            has_secrets = threading.Event()
+            _has_secrets.set(has_secrets)
             if is_sensitive:
-                scope.add_event_processor(_remove_values)
+                has_secrets.set()
+            scope.add_event_processor(partial(_process_run_event, has_secrets))
             with _transaction(delivery) as mark_failed:
                 yield mark_failed
+
+    def hide_values(self) -> None:
+        if (has_secrets := _has_secrets.get(None)) is not None:
+            has_secrets.set()
+
+    def hide_error(self, error: BaseException) -> None:
+        _mark_sensitive(error)
 
     def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
         is_final = outcome.status is Status.FAILED
@@ -198,6 +215,46 @@ def _note_error(reported: set[str], event: Any, hint: Any) -> Any:
     return event
 
 
+def _error_in(exc_info: Any) -> BaseException | None:
+    return exc_info[1] if exc_info else None
+
+
+def _mark_sensitive(error: BaseException) -> None:
+    with suppress(Exception):  # an application's exception may override any attribute
+        vars(error)[SENSITIVE_MARK] = True
+
+
+def _is_sensitive(error: BaseException | None) -> bool:
+    return error is not None and any(SENSITIVE_MARK in vars(link) for link in linked_errors(error))
+
+
+def _hide_quoted_error(record: logging.LogRecord) -> bool:
+    """
+    asyncio quotes the error of a task that nobody has awaited, possibly long after its run. Sentry would send that
+    text as an event, a breadcrumb and a log entry.
+    """
+    if _is_sensitive(_error_in(record.exc_info)):
+        record.msg = f"Unhandled error of a sensitive job: {NOT_RECORDED}"
+        record.args = ()
+    return True
+
+
+def _has_ended_task(event: Any) -> bool:
+    errors = event.get("exception", {}).get("values", ())
+    return any((error.get("mechanism") or {}).get("type") == "asyncio" for error in errors)
+
+
+def _process_run_event(has_secrets: threading.Event, event: Any, hint: Any) -> Any:
+    error = _error_in(hint.get("exc_info"))
+    if isinstance(error, Release) and _has_ended_task(event):
+        return None  # AsyncioIntegration reports whatever ends a task, also a suspension on its way through middleware
+    if has_secrets.is_set():
+        _remove_values(event)
+        if error is not None:
+            _mark_sensitive(error)
+    return event
+
+
 def _process_event(event: Any, hint: Any) -> Any:
     """
     Scrub every event of the process: a push's arguments also appear in the breadcrumbs of the request that makes it.
@@ -211,6 +268,8 @@ def _process_event(event: Any, hint: Any) -> Any:
                 _name_job({name: getattr(record, name) for name in JOB_FIELDS}, event)
     _remove_parameters(event, lambda statement: HOLDS_ARGUMENTS.search(statement) is not None)
     _remove_arguments(event)
+    if _is_sensitive(_error_in(hint.get("exc_info"))):
+        _remove_values(event)
     return event
 
 
@@ -250,7 +309,7 @@ def _without_payloads(value: object) -> object:
     return FROM_PAYLOAD.sub("…", value) if isinstance(value, str) else value
 
 
-def _remove_values(event: Any, hint: object) -> Any:
+def _remove_values(event: Any) -> None:
     """
     Remove all variables, query parameters and error messages: any of them may hold a job's `Sensitive` argument.
     """
@@ -259,7 +318,6 @@ def _remove_values(event: Any, hint: object) -> Any:
         frame.pop("vars", None)
     for exception in event.get("exception", {}).get("values", ()):
         exception["value"] = NOT_RECORDED
-    return event
 
 
 def _remove_parameters(event: Any, is_secret: Callable[[str], bool]) -> None:

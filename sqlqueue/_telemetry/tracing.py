@@ -48,6 +48,16 @@ class Tracer(Protocol):
         Wrap one run. Yields a function that marks it as failed.
         """
 
+    def hide_values(self) -> None:
+        """
+        Treat the rest of the current run as sensitive, in all of its tasks. It must not raise.
+        """
+
+    def hide_error(self, error: BaseException) -> None:
+        """
+        Treat this error as sensitive, also if it is reported outside of its run. It must not raise.
+        """
+
     def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
         """
         Report a failed attempt, unless the tracer's settings exclude it. Returns whether it was reported.
