@@ -31,6 +31,7 @@ __all__ = [
     "RESERVED",
     "REST",
     "TASK",
+    "TYPED_PREFIX",
     "Sensitive",
     "Serializer",
     "encode_untyped",

@@ -64,7 +64,7 @@ def insert_finished_step(connection: sa.Connection, tables: Tables, finished: Fi
         "has_steps": delivery.has_steps,
         "header": ONLY_HEADER,
         "name": stored_name(step.name),
-        "result": step.result,
+        "result": step.stored_result,
         "member": step.member,
         "started": step.started_at,
     }
@@ -84,7 +84,7 @@ def insert_finished_steps(connection: sa.Connection, tables: Tables, group: Sequ
             "attempt": attempt,
             "has_steps": delivery.has_steps,
             "name": stored_name(step.name),
-            "result": step.result,
+            "result": step.stored_result,
             "member": step.member,
             "started": step.started_at.isoformat(),
         }

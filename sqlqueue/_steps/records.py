@@ -3,16 +3,21 @@ The steps of a job, one row each. A job that has any is marked by a header, so n
 
 Two columns have a second use, which release 0.5 ignores. The `name` of a receive is followed by a tab and the key of
 its mailbox. A negative `member` is a checksum of a step's arguments, `SECRET` or `OUTLASTED`.
+
+The `result` of a step or a join may also hold a checksum of what it has called: `typed:{"called":123,"value":null}`.
+That is the form of a value with a type table, whose other entries `read_value` ignores, also in releases 0.5 and 0.6.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import TYPED_PREFIX
 from .._database import database_of, has_steps, in_groups, now, table_name
 from .._database.cursors import fetch_all, for_driver
 from .._database.schema import Query, Tables, built_once, in_utc
@@ -57,6 +62,7 @@ OUTLASTED = -1
 """The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
 SECRET = 1_000_000
 """In place of the checksum of a step that has ended in a sensitive run. It is above all checksums."""
+CALLED = re.compile(TYPED_PREFIX + r'\{"called":(\d+),')
 
 NAMESAKES = (
     "SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id), {now}"
@@ -82,6 +88,17 @@ class Step(NamedTuple):
     checksum: int | None = None
     """A positive number that stands for a step's arguments."""
     id: int = 0
+    called: int | None = None
+    """A checksum of a step's function, or of the arguments of a join's children."""
+
+    @property
+    def stored_result(self) -> str | None:
+        is_lost = self.state == UNTYPED and self.result is None  # which must not be read as the value None
+        if self.called is None or is_lost:
+            return self.result
+        text = self.result or "null"
+        rest = text.partition("{")[2] if text.startswith(TYPED_PREFIX) else f'"value":{text}}}'
+        return f'{TYPED_PREFIX}{{"called":{self.called},{rest}'
 
     @property
     def member(self) -> int | None:
@@ -122,19 +139,30 @@ def read_time(connection: sa.Connection, tables: Tables) -> datetime:
 def _step_of(row: sa.Row[Any]) -> Step:
     name, mailbox = split_name(row.name)
     checksum = -row.member if row.member else None
+    result, called = _split_result(row.result)
     return Step(
         row.kind,
         name,
         row.started_at,
         row.state,
-        row.result,
+        result,
         row.error,
         row.due_at,
         row.batch_id,
         mailbox,
         checksum,
         row.id,
+        called,
     )
+
+
+def _split_result(stored: str | None) -> tuple[str | None, int | None]:
+    """
+    The `result` and `called` of a `Step.stored_result`.
+    """
+    if stored is None or (found := CALLED.match(stored)) is None:
+        return stored, None
+    return TYPED_PREFIX + "{" + stored[found.end() :], int(found[1])
 
 
 def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[bool, bool, datetime]:
@@ -159,7 +187,7 @@ def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: St
         "kind": str(step.kind),
         "name": _full_name(step),
         "state": step.state,
-        "result": step.result,
+        "result": step.stored_result,
         "error": step.error,
         "started_at": step.started_at,
         "due_at": step.due_at,
@@ -196,7 +224,7 @@ def end_step(connection: sa.Connection, tables: Tables, step: Step) -> Step:
     """
     Store how a wait has ended.
     """
-    values = {"row": step.id, "state": step.state, "result": step.result, "error": step.error}
+    values = {"row": step.id, "state": step.state, "result": step.stored_result, "error": step.error}
     connection.execute(_ending(tables), values)
     return step
 

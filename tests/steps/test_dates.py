@@ -298,3 +298,22 @@ def test_a_job_that_sleeps_past_its_deadline_says_so(shop, clock):
     clock.advance(days=1, seconds=1)
     shop.drain()
     assert "before the job had finished its steps and waits" in shop.failed.get(id).error_message
+
+
+@any_database
+@pytest.mark.parametrize("uses_now", [False, True])
+def test_only_a_handler_without_now_is_told_to_use_it(shop, clock, caplog, uses_now):
+    class Calendar:
+        def current_time(self):
+            return datetime.now(UTC)
+
+    def flow(context):
+        began = context.now("began") if uses_now else context.step("began", Calendar().current_time)
+        context.sleep("reminder", began + DAY)
+        context.sleep("trial", began + 2 * DAY)
+
+    start(shop, flow)
+    shop.drain()
+    clock.advance(days=3)
+    assert statuses(shop.drain()) == ["done"]
+    assert ("use context.now()" in caplog.text) is not uses_now

@@ -104,3 +104,109 @@ def test_the_failure_of_a_step_with_a_sensitive_parameter_is_stored_without_its_
     id = start(shop, lambda context: context.step("charge", charge, "HUNTER2".lower()), max_attempts=1)
     shop.drain()
     assert shop.lookup(id).last_error.startswith("ValueError: the message is not recorded")
+
+
+WITH_TASKS = """
+    import asyncio, gc, threading
+    from typing import Annotated
+    from sentry_sdk.integrations.asyncio import AsyncioIntegration, patch_asyncio
+    from sqlqueue import JobContext, Queue, Sensitive
+
+    queue = Queue(os.environ["SQLQUEUE_URL"])
+    sentry_sdk.get_client().integrations["asyncio"] = AsyncioIntegration()
+    tasks = []
+
+    def refuse(value):
+        try:
+            raise KeyError(value)
+        except KeyError as error:
+            raise ValueError(value) from error
+
+    async def charge(card: Annotated[str, Sensitive]) -> None:
+        refuse(card)
+
+    async def gathered(context, card):
+        await asyncio.gather(context.step_async("other", str), context.step_async("charge", charge, card))
+
+    async def grouped(context, card):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(gathered(context, card))
+
+    async def after_the_step(context, card):
+        await asyncio.gather(gathered(context, card), return_exceptions=True)
+        await asyncio.gather(charge(card))
+
+    async def in_a_thread(context, card):
+        def spawn(card: Annotated[str, Sensitive]) -> None:
+            thread = threading.Thread(target=refuse, args=[card])
+            thread.start()
+            thread.join()
+        await context.step_async("charge", spawn, card)
+
+    async def never_awaited(context, card):
+        tasks.append(asyncio.create_task(context.step_async("charge", charge, card)))
+        await asyncio.wait(tasks)
+
+    async def without_a_step(context, card):
+        tasks.append(asyncio.create_task(charge(card)))
+        await asyncio.wait(tasks)
+
+    @queue.job(name="plain", max_attempts=1)
+    async def plain(context: JobContext, body: str, patches: bool = True) -> None:
+        if patches:
+            patch_asyncio()
+        await globals()[body](context, "HUNTER2".lower())
+
+    @queue.job(name="secret", max_attempts=1)
+    async def secret(context: JobContext, body: str, card: Annotated[str, Sensitive]) -> None:
+        await plain(context, body)
+
+    @queue.job(name="harmless", max_attempts=1)
+    async def harmless() -> None:
+        raise OSError("harmless")
+"""
+WORK = """
+    Worker(queue, stop_when_empty=True, concurrency=1).run()
+    tasks.clear()
+    gc.collect()  # asyncio logs the errors that nobody has retrieved
+    sentry_sdk.capture_message("with breadcrumbs")
+"""
+
+
+@pytest.mark.parametrize(
+    "push",
+    [
+        *(f"plain.enqueue_now({body!r})" for body in ("gathered", "grouped", "after_the_step", "in_a_thread", "never_awaited")),
+        "plain.enqueue_now('never_awaited', patches=False)",
+        *(f"secret.enqueue_now({body!r}, 'HUNTER2'.lower())" for body in ("grouped", "without_a_step")),
+    ],
+)
+def test_sentry_gets_the_errors_of_tasks_without_sensitive_values(host, push):  # noqa: F811
+    sent = run(host, WITH_TASKS, push, "harmless.enqueue_now()", WORK)
+    errors = {error["type"]: error["value"] for event in sent.events for error in event.get("exception", {}).get("values", ())}
+    assert sent.text.count("hunter2") == 0
+    assert "not recorded" in errors["ValueError"]
+    assert errors["OSError"] == "harmless"
+
+
+def test_sentry_gets_no_error_for_a_suspension_in_a_task(host):  # noqa: F811
+    program = """
+        async def in_a_task(context, call_next):
+            async def call():
+                return await call_next()
+            return await asyncio.create_task(call())
+
+        async def waiting(context, card):
+            await asyncio.gather(context.sleep_async("nap", 3600), context.wait_for_async("paid"))
+
+        @queue.job(name="wrapped", middleware=[in_a_task])
+        async def wrapped(context: JobContext) -> None:
+            await context.sleep_async("nap", 3600)
+
+        plain.enqueue_now("waiting")
+        wrapped.enqueue_now()
+        assert [run.status for run in queue.drain()] == ["released"] * 2
+    """
+    sent = run(host, WITH_TASKS, program)
+    assert [event["exception"]["values"][-1]["type"] for event in sent.events] == []
+    assert [span["status"] for span in sent.transactions if span["name"] in ("plain", "wrapped")] == ["ok"] * 2

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from types import MethodType
 from typing import Any, NoReturn
 
 import sqlalchemy as sa
@@ -23,12 +24,13 @@ from ..._runs.collaborators import BlockingCaller
 from ..._runs.halting import Halted, fail_job, halt
 from ..._runs.handler_run import HandlerRun
 from ..._steps.records import FAILED, SECRET, WAITING, Step
+from ..._telemetry import tracing
 from ...errors import JobTimeout, NotTransactional, StaleDelivery
 from ..greenlets import await_only, can_await, greenlet_spawn
 from ..handler_sessions import HandlerSession
 from ..run_writes import halt_as_stale
 from ..transactional import run_step_in_session
-from .checksums import Inputs
+from .checksums import Inputs, checksum_of_function
 from .drift import warn, warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory
@@ -71,6 +73,10 @@ class StepCalls:
         if function.signature.has_secrets and not self._run.is_sensitive:  # for the rest of the run
             self._run.is_sensitive = True
             self._run.has_secret_step = True
+            if tracing.tracer is not None:
+                tracing.tracer.hide_values()
+        if type(function.function) is MethodType and self._run.step_source is not None:
+            self._history.has_reached_now |= function.function == self._run.step_source.step_runner().current_time
         self._results.check_annotation(name, function.signature)
 
     def call(self, function: StepFunction, step: Step) -> Any:
@@ -82,7 +88,7 @@ class StepCalls:
         """
         if step.state != WAITING:
             return self._replay(step, function)
-        step = self._begin(step)
+        step = self._begin(step, function)
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 self._retries.end_backoff(backoff)
@@ -96,7 +102,7 @@ class StepCalls:
     async def call_async(self, function: StepFunction, step: Step) -> Any:
         if step.state != WAITING:
             return self._replay(step, function)
-        step = self._begin(step)
+        step = self._begin(step, function)
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 await self._turns.in_thread(partial(self._retries.end_backoff, backoff))
@@ -108,7 +114,10 @@ class StepCalls:
         return self._deliver(step, function)
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
-        if step.checksum is not None:
+        if step.called is not None and checksum_of_function(function.function) not in (None, step.called):
+            difference = f"passes another function to the step {step.name!r} than when it ran"
+            warn_of_drift(self._run, f"{difference}, and it does not run again")
+        elif step.checksum is not None:
             self._compare_inputs(step.name, Inputs(function), step.checksum)
         if step.state == FAILED:
             advice = (
@@ -127,10 +136,11 @@ class StepCalls:
             problem = f"lacks what the step {name!r} has changed in the handler's variables"
             warn(self._run, f"{problem}, because only its result is stored: let it return the new value")
 
-    def _begin(self, step: Step) -> Step:
+    def _begin(self, step: Step, function: StepFunction) -> Step:
         """
-        A step that is being retried began with its first try.
+        Note which function a step calls. One that is being retried began with its first try.
         """
+        step = step._replace(called=checksum_of_function(function.function))
         backoff = self._retries.backoff_of(step.name)
         return step if backoff is None else step._replace(started_at=backoff.started_at)
 
@@ -151,6 +161,8 @@ class StepCalls:
         """
         Pass the error of a try on to the handler, unless the step has retries of its own that count it.
         """
+        if self._run.is_sensitive and tracing.tracer is not None:
+            tracing.tracer.hide_error(error)
         if type(error) is TypeError and (mismatch := function.mismatch()) is not None:
             fail_job(self._run, TypeError(f"the arguments of the step {step.name!r} do not fit: {mismatch}"))
         if function.policy is not None and function.policy.counts(error) and not self._run.timed_out:

@@ -1,16 +1,17 @@
 """
-A checksum of what a step is given, by which a replay notices that it is given something else.
+Checksums of what a step or a join is given, by which a replay notices that it is given something else.
 
-It has only 16 bits, and a sensitive job stores none.
+Each has only 16 bits, and a sensitive job stores none of any arguments. They are stored, so they must not change.
 """
 
 from __future__ import annotations
 
 import inspect
 import io
+import json
 import operator
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime
@@ -18,17 +19,20 @@ from decimal import Decimal
 from functools import partial
 from itertools import islice
 from pathlib import PurePath
-from types import BuiltinMethodType, FunctionType, GeneratorType
+from types import BuiltinMethodType, FunctionType, GeneratorType, MethodType
 from typing import Any
 from uuid import UUID
 
 import sqlalchemy as sa
 
 from ..._arguments.annotations import is_row
+from ..._arguments.serialization import from_json, without_reserved
 from ..._jobs.context import JobContext
+from ..._jobs.job import BoundJob
+from ..._jobs.registry import Registry
 from ..._jobs.steps import StepFunction
 
-__all__ = ["Inputs"]
+__all__ = ["Inputs", "checksum_of_children", "checksum_of_function"]
 
 SCALARS = frozenset((str, int, bool, float, type(None), UUID, Decimal, date, datetime))
 CONTAINERS = (list, dict, set)
@@ -37,6 +41,8 @@ MAX_LEVELS = 2
 MAX_TEXT = 200
 RANGE = 65_536
 """A stored checksum above this says that the step has changed its inputs."""
+UNNAMED_MODULES = ("unittest.mock", "sqlqueue.")
+"""A mock stands for any function, and another release may rename the method behind `context.now()`."""
 
 
 class Inputs:
@@ -70,6 +76,52 @@ class Inputs:
         Whether the step has changed its inputs when it ran, and they are back at what they were before that.
         """
         return _checksum(self._given + self._captured) == stored - RANGE
+
+
+def checksum_of_function(function: Any) -> int | None:
+    """
+    A checksum of a function's name and class. None if it has no name to go by.
+
+    Its module may be `__main__` in one process only, and its code differs between versions of Python.
+    """
+    try:
+        while isinstance(function, partial):
+            function = function.func
+        owner = function.__self__ if type(function) is MethodType else function
+        kind = owner if isinstance(owner, type) else type(owner)
+        if kind.__module__.startswith(UNNAMED_MODULES):
+            return None
+        if type(function) is MethodType:  # several stages may inherit one method
+            name = f"{kind.__name__}.{function.__name__}"
+        else:
+            name = str.rpartition(getattr(function, "__qualname__", kind.__name__), "<locals>.")[2]
+    except Exception:  # an object of the application may raise anything, and this is only for a warning
+        return None
+    return None if name.endswith("<lambda>") else _checksum(name)
+
+
+def checksum_of_children(children: Iterable[BoundJob], registry: Registry) -> int:
+    """
+    A checksum of the arguments of a join's children, except for those that may be sensitive and encrypted.
+    """
+    checksum = 0
+    for child in children:
+        may_show = registry.may_show(child.name)
+        arguments = without_reserved(from_json(child.payload))
+        shown = {name: value for name, value in arguments.items() if may_show(name)}
+        checksum = zlib.crc32(_unordered(shown).encode(), checksum)
+    return checksum % RANGE
+
+
+def _unordered(value: Any) -> str:
+    """
+    A JSON value as text, with its parts sorted. A list may have been a set, whose order differs between processes.
+    """
+    if type(value) is dict:
+        return "{" + ",".join(sorted(f"{json.dumps(name)}:{_unordered(part)}" for name, part in value.items())) + "}"
+    if type(value) is list:
+        return "[" + ",".join(sorted(map(_unordered, value))) + "]"
+    return json.dumps(value)
 
 
 def _captured_by(function: Any) -> list[Any]:

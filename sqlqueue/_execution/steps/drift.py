@@ -46,6 +46,8 @@ def warn_of_leftovers(
     missed = [
         step for step in stored if (Kind.STEP if step.kind == Kind.BACKOFF else step.kind, step.name) not in reached
     ]
+    if not is_over:  # after a retry from an earlier step, the job is still on its way back to such a wait
+        missed = [step for step in missed if not step.has_outlasted_retry]
     verb = "ends" if is_over else "is suspended"
     if is_over and (unawaited := [step for step in stored if step.state == WAITING and step not in missed]):
         advice = "its task was cancelled or not awaited. To get only some of several answers, receive() from a mailbox"

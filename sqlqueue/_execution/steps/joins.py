@@ -5,7 +5,7 @@ The join of a handler: pushes its children once, and collects their results.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence, Set
 from functools import partial
 from typing import Any
 
@@ -27,6 +27,7 @@ from ..._steps.children import BATCH_PREFIX, insert_children, read_children, unf
 from ..._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
 from ..._workflows.batches import mark_stopped
 from ...errors import JoinFailed, JoinTimeout, OptionError
+from .checksums import checksum_of_children
 from .drift import warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory
@@ -52,6 +53,8 @@ class Joins:
         self._history = history
         self._errors = errors
         self._results = StepResults(history, errors)
+        self._seen: set[str] = set()
+        """The joins that this run has pushed or compared. It may collect one several times."""
 
     def collect(self, step: Step, jobs: Iterable[Any]) -> list[Any] | JoinFailed:
         """
@@ -61,9 +64,9 @@ class Joins:
             StillWaiting: some children have not ended.
         """
         is_over, children = (True, ()) if step.batch is None else self._history.read(partial(self._read_join, step))
-        if isinstance(jobs, Sequence) and len(jobs) != len(children):
-            difference = f"passes {len(jobs)} jobs to the join {step.name!r}, which keeps its {len(children)} children"
-            warn_of_drift(self._run, difference)
+        if step.name not in self._seen and isinstance(jobs, Collection):  # a generator might repeat an effect
+            self._seen.add(step.name)
+            self._compare(step, jobs, children)
         if step.state == WAITING and step.batch is not None:
             ends = self._history.end_of(step)
             if not is_over and self._run.delivery.clock() < ends:
@@ -82,9 +85,13 @@ class Joins:
         """
         job = self._run.delivery
         try:
-            children = self._checked_children(list(jobs))
+            given = list(jobs)
+            children = self._checked_children(given)
         except (OptionError, TypeError) as error:
             fail_job(self._run, error)
+        self._seen.add(step.name)
+        if not self._run.is_sensitive:
+            step = step._replace(called=checksum_of_children(given, self._registry))
         written: list[Any] = []
 
         def push(connection: sa.Connection, tables: Tables) -> Step:
@@ -101,6 +108,22 @@ class Joins:
         for pushes in written:
             self._pusher.announce(pushes)
         return stored
+
+    def _compare(self, step: Step, jobs: Collection[Any], children: Sequence[sa.Row[Any]]) -> None:
+        join = f"the join {step.name!r}, which keeps its {len(children)} children"
+        if len(jobs) != len(children):
+            warn_of_drift(self._run, f"passes {len(jobs)} jobs to {join}")
+        elif not isinstance(jobs, Set) and not self._are_same(step, jobs, children):
+            warn_of_drift(self._run, f"passes other jobs, or another order of them, to {join}")
+
+    def _are_same(self, step: Step, jobs: Collection[Any], children: Sequence[sa.Row[Any]]) -> bool:
+        for job, child in zip(jobs, children, strict=False):
+            if not isinstance(job, BoundJob) or self._current_name(job.name) != self._current_name(child.name):
+                return False
+        return step.called is None or step.called == checksum_of_children(jobs, self._registry)
+
+    def _current_name(self, name: str) -> str:
+        return self._registry.find(name).name if self._registry.knows(name) else name
 
     def _checked_children(self, jobs: Sequence[Any]) -> tuple[BoundJob, ...]:
         job = self._run.delivery
