@@ -16,6 +16,7 @@ from .._arguments.argument_keys import arguments_key, literal_arguments_key
 from .._arguments.encryption import Keyring, is_encrypted
 from .._arguments.serialization import RESERVED, Serializer, from_json, to_json
 from .._arguments.task_payloads import arguments_only, task_entry
+from .._telemetry.logs import JobWarnings
 from ..errors import OptionError, RegistrationError, UnknownJob
 from .backoff import Backoff
 from .chunked import ChunkedJob
@@ -119,6 +120,7 @@ class Registry:
         self.outlets: Mapping[str, Outlet] = {}
         """The outlet of each relay, by job name."""
         self.keyring: Keyring = Keyring()
+        self.warnings: JobWarnings = JobWarnings()
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
         self.libraries: list[Library] = []

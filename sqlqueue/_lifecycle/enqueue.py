@@ -39,6 +39,8 @@ class Written:
     """The result for the caller if there was only one: the id of its first job or of the batch."""
     created: list[tuple[BoundJob, int | None]] = field(default_factory=list)
     """The new jobs, with their ids if these are known."""
+    duplicate_of: Sequence[int | None] = ()
+    """The ids of the jobs that hold the unique keys of the others."""
 
 
 def enqueue(
@@ -100,6 +102,7 @@ class _Writer:
             if push is None or push.created
         ]
         if len(written.created) < len(jobs):
+            written.duplicate_of = [pushed.id for pushed in results if pushed and not pushed.created]
             by_member = zip(memberships, results, strict=True)
             duplicates = Counter(member.batch for member, pushed in by_member if pushed and not pushed.created)
             for id in batches:

@@ -71,6 +71,10 @@ __all__ = ["Interceptor", "Pusher", "Recipient", "SizedJob", "writing_arguments"
 
 T = TypeVar("T")
 
+OWN_DUPLICATE = (
+    "has pushed a job with its own unique key, which was dropped as a duplicate. If that was its successor, "
+    'give it another key, or use unique_until="started" without unique_for, and ordered_by to run them in turn'
+)
 MAX_SIGNAL_BYTES = 64 * 1024
 
 
@@ -285,6 +289,8 @@ class Pusher:
         if pushed.created or job.options.on_conflict == "replace":
             opened = opened or follow_transaction(session, connection, self._tables, wakes)
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
+        else:
+            self._warn_if_own_duplicate([pushed.id])
         return pushed if self.shard is None else self._with_shard_name(pushed)
 
     def push_many(self, session: AnySession, jobs: Sequence[BoundJob], method: str) -> int:
@@ -307,7 +313,10 @@ class Pusher:
                 self._emit(JobPushing, job)
         with writing_arguments(connection):
             self.check_tables(connection, jobs)
-            created = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes).created
+            written = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes)
+        if written.duplicate_of:
+            self._warn_if_own_duplicate(written.duplicate_of)
+        created = written.created
         if created or any(job.options.on_conflict == "replace" for job in jobs):
             self._after_writing(follow_transaction(session, connection, self._tables, wakes), jobs, created)
         return len(created)
@@ -342,6 +351,8 @@ class Pusher:
             written = enqueue(connection, self._tables, [(workflow, batch) for workflow in workflows], wakes)
             if batch is not None:
                 append_changes(connection, self._tables, {batch: Change(total=written.count, pending=written.count)})
+        if written.duplicate_of:
+            self._warn_if_own_duplicate(written.duplicate_of)
         opened = follow_transaction(session, connection, self._tables, wakes) if written.count else None
         if opened is not None:
             # An empty batch writes only its callback.
@@ -358,6 +369,11 @@ class Pusher:
             return pusher.push_workflow(session, workflow)
         pushed = self.push_workflows(session, [workflow]).pushed
         return NOTHING if pushed is None else self._with_shard_name(pushed)
+
+    def _warn_if_own_duplicate(self, holders: Sequence[int | None]) -> None:
+        run = current_run()
+        if run is not None and run.delivery.id in holders and run.host.shard == self.shard:
+            self.registry.warnings.warn_once(run.delivery, OWN_DUPLICATE)
 
     def _with_shard_name(self, pushed: Pushed) -> Pushed:
         return replace(pushed, shard=self.shard)

@@ -14,7 +14,17 @@ from typing import Any, Protocol
 
 from .._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
-__all__ = ["JOB_FIELDS", "LOG_AGAIN_AFTER", "fields_of", "job_log", "log", "log_ended", "logged_shard", "warn"]
+__all__ = [
+    "JOB_FIELDS",
+    "LOG_AGAIN_AFTER",
+    "JobWarnings",
+    "fields_of",
+    "job_log",
+    "log",
+    "log_ended",
+    "logged_shard",
+    "warn",
+]
 
 JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
 LOG_AGAIN_AFTER = 60.0  # seconds after which an error that persists is logged again
@@ -83,6 +93,23 @@ def _truncated(value: object) -> object:
 
 log = QuietLogger("sqlqueue")
 job_log = QuietLogger("sqlqueue.jobs")
+
+
+class JobWarnings:
+    """
+    Warnings about the code of a job, which each of its runs would repeat.
+    """
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[str, str]] = set()
+
+    def warn_once(self, job: Attempt, text: str) -> None:
+        """
+        Log a text once for each job name.
+        """
+        if (job.name, text) not in self._logged:
+            self._logged.add((job.name, text))
+            log.warning("job %d (%s) %s", job.id, job.name, text, job=job)
 
 
 def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error: BaseException | None = None) -> None:
