@@ -36,7 +36,7 @@ from .._runs.handler_run import HandlerRun
 from .._runs.held_job import HeldJob
 from .._telemetry import tracing
 from ..errors import JobTimeout
-from ..middleware.concurrency import ConcurrencyLimit
+from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from ..middleware.keys import free_key_at_start
 from .adapters import LoopInThread, adapted
 from .event_loop import HandlerLoop
@@ -56,10 +56,16 @@ from .judging import (
 from .run_writes import raise_if_halted
 from .steps.own_sessions import OwnSessions
 from .steps.runner import RunSteps
+from .steps.task_states import current_handler
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts
 from .transactional import InSession
 
 __all__ = ["Application", "HandlerCall"]
+
+MAY_INTERLEAVE = (
+    "has steps, but WithoutOverlapping frees its lock at each wait, retry and stop of a worker, so the steps of two "
+    "jobs can interleave: use ordered_by, which lasts until the job ends"
+)
 
 
 class Application(Protocol):
@@ -253,6 +259,7 @@ class HandlerCall:
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
         self._begin()
         self.run.task = asyncio.current_task()
+        current_handler.set(self.run)
         watch = None if self._timeout is None else AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
         self.run.watch = watch
         try:
@@ -364,12 +371,15 @@ class HandlerCall:
                 )
             steps = RunSteps(self.run, self._database, self._registry, self._app.pusher, self._watch_sessions())
             vars(self).setdefault("steps", steps)  # atomic, as two threads of the handler may get here at once
+            delivery = self._held.delivery
+            if delivery.ordered_by is None and any(isinstance(layer, WithoutOverlapping) for layer in self._layers()):
+                self._registry.warnings.warn_once(delivery, MAY_INTERLEAVE)
         assert self.steps is not None
         return self.steps
 
     def _watch_sessions(self) -> OwnSessions:
         if self._sessions is None:
-            self._sessions = OwnSessions(self.run.host.test_connection, is_late=self._has_begun)
+            self._sessions = OwnSessions(self.run.host.test_connection)
             session_watcher.set(self._sessions)
         return self._sessions
 

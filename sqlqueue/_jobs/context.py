@@ -35,7 +35,6 @@ __all__ = [
     "current_job",
     "current_run",
     "make_current",
-    "run_in",
     "run_of",
 ]
 
@@ -711,14 +710,6 @@ def current_run() -> HandlerRun | None:
     The internal state of the run that this code is part of.
     """
     current = _current.get()
-    return run_of(current) if isinstance(current, JobContext) else current
-
-
-def run_in(variables: contextvars.Context) -> HandlerRun | None:
-    """
-    `current_run` for the context variables of another task.
-    """
-    current = variables.get(_current)
     return run_of(current) if isinstance(current, JobContext) else current
 
 

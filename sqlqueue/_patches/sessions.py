@@ -6,7 +6,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from functools import partial, wraps
+from contextvars import ContextVar
+from functools import cache, partial, wraps
 from typing import Any, NoReturn
 
 import sqlalchemy as sa
@@ -21,6 +22,7 @@ __all__ = [
     "mark_closed_sessions",
     "replacing_begin",
     "replacing_commit",
+    "report_connections",
     "simulating_flush",
 ]
 
@@ -45,6 +47,25 @@ def mark_closed_sessions() -> None:
 
     setattr(close_and_mark, CLOSED, True)
     Session.close = close_and_mark  # type: ignore[assignment, method-assign]
+
+
+@cache
+def report_connections(watchers: ContextVar[Any]) -> None:
+    """
+    Make `Connection.begin`, which also begins implicit transactions, tell the current watcher if there is one.
+
+    Any listener on all engines makes SQLAlchemy dispatch all their events, which costs a fifth more calls.
+    """
+    begin = sa.Connection.begin
+
+    @wraps(begin)
+    def begin_and_report(connection: sa.Connection) -> sa.RootTransaction:
+        transaction = begin(connection)
+        if (watcher := watchers.get()) is not None:
+            watcher.add(connection, connection)
+        return transaction
+
+    sa.Connection.begin = begin_and_report  # type: ignore[assignment, method-assign]
 
 
 def calling_before_end(session: Session | sa.Connection, callback: Callable[[], None]) -> AbstractContextManager[None]:

@@ -177,6 +177,13 @@ class HandlerRun:
     def timed_out(self) -> bool:
         return self.watch is not None and self.watch.fired
 
+    @property
+    def must_end(self) -> bool:
+        """
+        Whether the run has timed out or lost its job, or its worker has ended it.
+        """
+        return self.timed_out or self.held.lost or self.held.outcome is not None
+
     def complete_arguments(self) -> dict[str, Any]:
         """
         Return a copy of the arguments, with defaults for those that were left out.

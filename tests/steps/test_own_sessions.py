@@ -9,7 +9,9 @@ import sys
 import threading
 import time
 from collections import deque
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import cached_property
 
 import pytest
 import sqlalchemy as sa
@@ -50,7 +52,111 @@ def test_a_wait_that_rolls_a_step_back_fails_the_job(shop, engine, written, kind
     assert "write" not in [step.name for step in shop.lookup(id).steps]
 
 
-def test_so_it_does_in_an_async_handler(shop, written):
+class UnitOfWork:
+    """No variable of a handler holds its connection, which it opens on demand."""
+
+    def __init__(self, engine):
+        self._engine = engine
+
+    @cached_property
+    def connection(self):
+        return self._engine.connect()
+
+    def write(self) -> None:
+        write(self.connection, "a")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *details):
+        if kind is None:
+            self.connection.commit()
+        self.connection.close()
+        del self.connection
+
+
+@pytest.mark.parametrize("opened", ["before the run", "in the handler", "in the step", "in an earlier step", "in a thread"])
+@pytest.mark.parametrize("sleeps_inside", [True, False])
+def test_a_connection_is_followed_wherever_it_is_kept(shop, engine, clock, written, opened, sleeps_inside):
+    unit = UnitOfWork(engine)
+
+    def read() -> None:
+        unit.connection.execute(ENTRIES.select().where(sa.false())).all()
+
+    def flow(context):
+        with unit, ThreadPoolExecutor() as pool:
+            if opened == "in the handler":
+                unit.connection.begin()
+            if opened == "in an earlier step":
+                context.step("read", read)
+            if opened == "in a thread":
+                pool.submit(context.step, "write", unit.write).result()
+            else:
+                context.step("write", unit.write)
+            if sleeps_inside:
+                context.sleep("inside", 60)
+        context.sleep("outside", 0)
+
+    if opened == "before the run":
+        assert not unit.connection.closed
+    id = start(shop, flow)
+    assert (statuses(shop.drain()), written()) == ((["failed"], []) if sleeps_inside else (["done"], ["a"]))
+    assert not sleeps_inside or "write" not in [step.name for step in shop.lookup(id).steps]
+
+
+@pytest.mark.any_database
+def test_a_transaction_from_before_the_run_is_followed_as_an_argument(shop, engine, written):
+    with engine.connect() as db:
+        db.begin()
+        start(shop, lambda context: context.step("write", WRITES["core"], db=db))
+        assert statuses(shop.drain()) == ["failed"]
+        db.commit()
+    assert written() == []
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_a_commit_that_is_refused_does_not_count(shop, engine, observer, written, kind):
+    with observer.connect() as connection:
+        connection.exec_driver_sql("ALTER TABLE step_entries ADD UNIQUE (entry) INITIALLY DEFERRED")
+
+    def flow(context):
+        with suppress(sa.exc.IntegrityError), sessionmaker(engine).begin() if kind == "session" else engine.begin() as db:
+            context.step("write", WRITES["core"], db)
+            write(db, "a")
+
+    id = start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["failed"], [])
+    assert shop.lookup(id).steps == ()
+
+
+@pytest.mark.any_database
+def test_a_job_without_a_context_pays_one_call_for_a_transaction(shop, written):
+    other = sa.create_engine("sqlite://")
+    calls = []
+
+    @shop.job(name="plain")
+    def plain() -> None:
+        with other.connect() as db:
+            sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_globals["__name__"]))
+            try:
+                db.begin()
+            finally:
+                sys.setprofile(None)
+
+    def flow(context):
+        with other.begin() as db:
+            context.step("read", db.scalar, sa.select(1))
+
+    start(shop, flow)
+    start(shop, flow, name="again")
+    plain.enqueue_now()
+    shop.drain().assert_all_done()
+    other.dispose()
+    assert len([module for module in calls if module.startswith("sqlqueue.")]) == 1
+
+
+def test_a_wait_that_rolls_a_step_back_fails_an_async_job(shop, written):
     async def flow(context):
         async with shop.begin_async() as db:
             await context.step_async("write", lambda: db.run_sync(write, "a"))

@@ -12,28 +12,23 @@ import pytest
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from sqlqueue import Fixed, NotTransactional
-from tests.support.steps import failing, post, send, start, start_async, statuses, write
+from tests.support.steps import (
+    collecting,
+    each_group,
+    each_way,
+    failing,
+    in_anyio_group,
+    in_group,
+    post,
+    send,
+    start,
+    start_async,
+    statuses,
+    write,
+)
 from tests.support.workers import work_off_in_threads
 
 pytestmark = pytest.mark.any_database
-
-
-async def in_group(*calls):
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(call) for call in calls]
-    return [task.result() for task in tasks]
-
-
-async def collecting(*calls):
-    results = await asyncio.gather(*calls, return_exceptions=True)
-    for result in results:
-        assert isinstance(result, Exception) or not isinstance(result, BaseException)
-        if isinstance(result, Exception):
-            raise result
-    return results
-
-
-each_way = pytest.mark.parametrize("together", [asyncio.gather, in_group, collecting])
 
 
 @pytest.fixture
@@ -137,7 +132,7 @@ def test_a_compensation_comes_after_the_steps_in_flight_and_is_replayed(shop, cl
     assert (statuses(shop.drain()), flight.calls, effects) == (["done"], 1, ["hotel", "undo"])
 
 
-@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+@pytest.mark.parametrize("together", [asyncio.gather, in_group, in_anyio_group])
 def test_the_next_step_of_another_branch_does_not_store_an_error_that_nobody_catches(shop, together):
     pages = [failing(1), *(failing(0) for _ in range(4))]
 
@@ -226,10 +221,11 @@ def test_transactional_steps_take_turns_and_keep_their_sessions_to_themselves(sh
 
 
 @each_way
-def test_the_timeout_of_the_job_ends_the_steps_in_flight(shop, slow, together):
+def test_the_timeout_of_the_job_ends_the_steps_in_flight(shop, slow, together, caplog):
     id = start_async(shop, lambda context: together(*(context.step_async(n, slow, n, 600) for n in "ab")), timeout=0.2, max_attempts=1)
     shop.drain()
     assert (shop.lookup(id).reason, shop.lookup(id).steps) == ("timed_out", ())
+    assert "from outside" not in caplog.text
 
 
 @pytest.mark.parametrize(("seconds", "failures", "ends"), [(0.1, 1, ["retrying", "done"]), (600, 0, ["retrying", "failed"])])
@@ -248,7 +244,9 @@ def test_a_job_is_not_done_before_a_step_that_nobody_awaits(shop, seconds, failu
     assert statuses(shop.drain()) == ends
 
 
-def test_a_race_of_two_waits_is_refused(shop, effects):
+def test_a_race_of_two_waits_is_refused(shop, effects, monkeypatch):
+    monkeypatch.setattr("sqlqueue._execution.steps.branches.BUSY_LIMIT", 0)
+
     async def flow(context):
         waits = [asyncio.create_task(context.wait_for_async(key)) for key in ("yes", "no")]
         _, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -279,43 +277,6 @@ def test_steps_in_threads_are_refused_and_the_first_is_recorded(shop):
     assert statuses(shop.drain()) == ["failed"]
     assert "asyncio.gather()" in shop.failed.get(id).error_message
     assert [step.name for step in shop.lookup(id).steps] == ["first"]
-
-
-@each_way
-@pytest.mark.parametrize("waiting", ["branch", "handler"])
-def test_a_suspension_waits_for_a_task_on_its_way_to_a_step_but_not_for_blocked_ones(shop, effects, caplog, together, waiting):
-    async def flow(context):
-        async def ask():
-            await asyncio.sleep(0.1)
-            await context.step_async("ask", effects.append, "ask")
-
-        async def blocked():
-            await asyncio.Semaphore(0).acquire()
-            await context.step_async("never", str)
-
-        async def nested():
-            await context.step_async("first", str)
-            await together(context.wait_for_async("answer"), blocked())
-
-        if waiting == "branch":
-            await together(nested(), ask())
-        async with asyncio.TaskGroup() as group:
-            group.create_task(ask())
-            await context.wait_for_async("answer")
-
-    start_async(shop, flow)
-    assert (statuses(shop.drain()), effects) == (["released"], ["ask"])
-    assert "still busy" not in caplog.text
-
-
-@pytest.mark.slow
-def test_a_task_that_stays_busy_is_left_behind_with_a_warning(shop, caplog):
-    async def late(context):
-        await asyncio.sleep(600)
-
-    start_async(shop, lambda context: asyncio.gather(late(context), context.sleep_async("nap", 60)))
-    assert statuses(shop.drain()) == ["released"]
-    assert "still busy outside of a step" in caplog.text
 
 
 @pytest.mark.parametrize("around", ["a wait", "a gather", "a wait in a branch"])
@@ -404,7 +365,7 @@ def test_a_pool_of_consumers_reports_an_error_that_it_swallows_and_is_ended_with
                 finally:
                     names.task_done()
 
-        consumers[:] = [asyncio.create_task(consume()) for _ in range(3)]
+        consumers[:] = [asyncio.create_task(consume()) for _ in pages]
         for name in pages:
             names.put_nowait(name)
         await names.join()
@@ -418,7 +379,8 @@ def test_a_pool_of_consumers_reports_an_error_that_it_swallows_and_is_ended_with
     assert "has a task in which the step 'b' raised ConnectionError" in caplog.text
 
 
-def test_a_race_of_two_steps_is_refused(shop, slow, effects):
+@pytest.mark.integration
+def test_a_race_of_two_steps_is_refused(shop, slow, effects, caplog):
     async def flow(context):
         steps = [asyncio.create_task(context.step_async(name, slow, name, seconds)) for name, seconds in (("a", 0), ("b", 600))]
         _, pending = await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
@@ -426,7 +388,8 @@ def test_a_race_of_two_steps_is_refused(shop, slow, effects):
         await context.step_async("answer", slow, "answer")
 
     id = start_async(shop, flow)
-    assert (statuses(shop.drain()), effects) == (["retrying", "failed"], ["a", "b"])
+    assert (statuses(shop.drain(lease=2)), effects) == (["retrying", "failed"], ["a", "b"])
+    assert "has cancelled the step 'b' from outside" in caplog.text
     assert "race calls inside one step" in shop.failed.get(id).error_message
 
 
@@ -437,7 +400,7 @@ def test_a_wait_that_the_handler_does_not_await_is_warned_of(shop, caplog):
     assert "has left open the signal 'bob': its task was cancelled or not awaited" in caplog.text
 
 
-@pytest.mark.parametrize("together", [asyncio.gather, in_group])
+@pytest.mark.parametrize("together", [asyncio.gather, in_group, in_anyio_group])
 def test_a_backoff_that_can_outlast_a_compensation_is_warned_of(shop, caplog, together):
     async def flow(context):
         try:
@@ -448,23 +411,6 @@ def test_a_backoff_that_can_outlast_a_compensation_is_warned_of(shop, caplog, to
     start_async(shop, flow)
     assert statuses(shop.drain()) == ["done"]
     assert ("use a TaskGroup to cancel them" in caplog.text) is (together is asyncio.gather)
-
-
-def test_a_heartbeat_does_not_hold_up_a_suspension(shop, caplog):
-    async def beat(context):
-        while True:
-            context.progress(1)
-            await asyncio.sleep(0.01)
-
-    async def flow(context):
-        heartbeat = asyncio.create_task(beat(context))
-        try:
-            await context.sleep_async("nap", 60)
-        finally:
-            heartbeat.cancel()
-
-    start_async(shop, flow)
-    assert (statuses(shop.drain()), caplog.text) == (["released"], "")
 
 
 def test_middleware_may_call_steps_in_other_tasks_around_the_handler(shop, effects, caplog):
@@ -508,6 +454,7 @@ def test_stored_errors_are_replayed_in_their_place_and_together(shop, clock):
     assert (statuses(shop.drain()), runs) == (["done"], [[2, "at last"]] * 2)
 
 
+@pytest.mark.integration
 def test_a_finished_step_that_waits_for_its_turn_is_recorded_in_spite_of_a_cancellation(shop):
     async def flow(context):
         began = asyncio.Event()
@@ -524,18 +471,115 @@ def test_a_finished_step_that_waits_for_its_turn_is_recorded_in_spite_of_a_cance
             await asyncio.gather(context.step_async("hang", hang), context.step_async("charge", charge))
 
     id = start_async(shop, flow, max_attempts=1)
-    shop.drain()
+    shop.drain(lease=2)
     assert [step.name for step in shop.lookup(id).steps] == ["charge"]
 
 
 @pytest.mark.integration
-def test_a_step_that_waits_for_a_failed_one_is_cancelled_after_a_lease(shop, caplog):
+def test_a_step_that_waits_for_a_failed_one_is_cancelled_in_the_end(shop, caplog, monkeypatch):
+    monkeypatch.setattr("sqlqueue._execution.steps.branches.ERROR_LIMIT", 2.5)
     start_async(
         shop, lambda context: in_group(context.step_async("down", failing(1)), context.step_async("up", asyncio.Queue().get)), timeout=30
     )
     (run,) = shop.drain(limit=1, lease=2)
     assert run.error.subgroup(ConnectionError)
-    assert "cancels steps that seem to wait" in caplog.text
+    assert caplog.text.count("holds back an error until its other steps end") == 1
+
+
+@pytest.mark.integration
+def test_a_step_beside_a_failed_one_may_wait_for_a_queue_for_longer_than_a_lease(shop, effects):
+    flaky = failing(1)
+
+    async def upload() -> None:
+        effects.append("upload")
+        pool = asyncio.Queue()
+        asyncio.get_running_loop().call_later(3, pool.put_nowait, "connection")
+        await pool.get()
+
+    start_async(shop, lambda context: in_group(context.step_async("up", upload), context.step_async("down", flaky)))
+    assert (statuses(shop.drain(lease=2)), effects) == (["retrying", "done"], ["upload"])
+
+
+async def cancelling_by_hand(*calls):
+    tasks = [asyncio.create_task(call) for call in calls]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        while pending := [task for task in tasks if task.cancel()]:
+            await asyncio.wait(pending, timeout=0.02)
+
+
+@pytest.mark.parametrize("together", [in_group, in_anyio_group, cancelling_by_hand])
+def test_a_cancelled_task_keeps_its_block_open_until_its_step_is_recorded(shop, effects, together):
+    flaky = failing(1)
+    cancellations = []
+
+    async def charge() -> None:
+        effects.append("begun")
+        await asyncio.sleep(0.2)
+        effects.append("charged")
+
+    async def pay(context):
+        try:
+            await context.step_async("charge", charge)
+        finally:
+            effects.append("closed")
+            cancellations.append(asyncio.current_task().cancelling())
+
+    async def fail():
+        while not effects:
+            await asyncio.sleep(0.001)
+        flaky()
+
+    start_async(shop, lambda context: together(together(pay(context)), fail()))
+    assert (statuses(shop.drain()), effects) == (["retrying", "done"], ["begun", "charged", "closed", "closed"])
+    assert together is cancelling_by_hand or cancellations[0] < 5  # anyio cancels in each turn of the loop, which would spin
+
+
+@each_group
+def test_a_stop_waits_for_the_steps_of_a_group(shop, effects, slow, together):
+    start_async(shop, lambda context: together(context.step_async("a", slow, "a", 0), context.step_async("b", slow, "b")))
+    assert (statuses(shop.drain(stopping=True)), effects) == (["released", "done"], ["a", "b"])
+
+
+def test_a_step_that_a_group_cuts_off_in_its_own_block_is_warned_of(shop, effects, slow, caplog):
+    async def fail():
+        while not effects:
+            await asyncio.sleep(0.001)
+        raise ConnectionError
+
+    async def flow(context):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+            await context.step_async("charge", slow, "charge", 600)
+
+    start_async(shop, flow)
+    assert statuses(shop.drain(limit=1)) == ["retrying"]
+    assert "has cancelled the step 'charge' from outside" in caplog.text
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_group, in_anyio_group])
+def test_an_error_is_not_stored_while_its_task_cleans_up(shop, together):
+    flaky = failing(1)
+
+    async def flow(context):
+        raised = asyncio.Event()
+
+        async def first():
+            try:
+                await context.step_async("flaky", flaky)
+            finally:
+                raised.set()
+                await asyncio.sleep(0.4)  # closes a client
+
+        async def second():
+            await raised.wait()
+            await context.step_async("next", str)
+
+        await together(first(), second())
+
+    start_async(shop, flow)
+    assert statuses(shop.drain()) == ["retrying", "done"]
 
 
 def test_gathered_receives_keep_the_order_of_their_mailbox(shop):
@@ -556,7 +600,7 @@ def test_gathered_receives_keep_the_order_of_their_mailbox(shop):
 
 
 def test_an_error_of_the_coordinator_ends_the_run(shop, monkeypatch):
-    monkeypatch.setattr("sqlqueue._execution.steps.branches.is_busy", lambda task: 1 / 0)
+    monkeypatch.setattr("sqlqueue._execution.steps.branches.find_busy", lambda *tasks: 1 / 0)
     start_async(shop, lambda context: collecting(context.sleep_async("nap", 60)), timeout=20)
     (run,) = shop.drain(limit=1)
     assert (run.status, type(run.error)) == ("retrying", ZeroDivisionError)

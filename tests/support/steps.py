@@ -4,6 +4,10 @@ What the tests of steps share.
 
 from __future__ import annotations
 
+import asyncio
+
+import anyio
+import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
@@ -77,3 +81,34 @@ def failing(times, error=ConnectionError):
 
     function.calls = 0
     return function
+
+
+async def in_group(*calls):
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(call) for call in calls]
+    return [task.result() for task in tasks]
+
+
+async def in_anyio_group(*calls):
+    results = [None] * len(calls)
+
+    async def keep(index):
+        results[index] = await calls[index]
+
+    async with anyio.create_task_group() as group:
+        for index in range(len(calls)):
+            group.start_soon(keep, index)
+    return results
+
+
+async def collecting(*calls):
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    for result in results:
+        assert isinstance(result, Exception) or not isinstance(result, BaseException)
+        if isinstance(result, Exception):
+            raise result
+    return results
+
+
+each_way = pytest.mark.parametrize("together", [asyncio.gather, in_group, in_anyio_group, collecting])
+each_group = pytest.mark.parametrize("together", [in_group, in_anyio_group])

@@ -17,10 +17,10 @@ __all__ = ["session_watcher"]
 
 class SessionWatcher(Protocol):
     """
-    Is told of each session that begins a transaction or takes a connection, and of each push.
+    Is told when a session or connection begins a transaction, when a session takes a connection, and of each push.
     """
 
-    def add(self, session: Session, connection: sa.Connection | None = None, /) -> None: ...
+    def add(self, owner: Session | sa.Connection, connection: sa.Connection | None = None, /) -> None: ...
     def note_push(self, name: str, /) -> None: ...
 
 

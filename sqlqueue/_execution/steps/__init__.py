@@ -3,7 +3,8 @@ Runs the steps and waits of a handler.
 
     runner.py         what a context calls: one step or wait from its name to its result, and the end of the handler
     branches.py       steps at once: when each task of an async handler may go on, as task_states.py sees them
-    turns.py          lets those tasks use the database in turn
+    flights.py        lets the step of a cancelled task finish
+    turns.py          lets the tasks use the database in turn
     history.py        the stored steps, and the fenced writes of new ones; recorder.py groups those of several jobs
     calls.py          calls the function of a step, in its transaction; retries.py counts its failures
     waits.py          sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run

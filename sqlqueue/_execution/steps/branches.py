@@ -7,7 +7,7 @@ A handler that awaits all steps itself never waits here. Once a branch calls a s
 2. An error is raised only when no step is in flight, and none starts meanwhile. So `except` and `finally` blocks run
    after the other steps are recorded.
 3. New work stores the errors that were raised. So other branches pause while an error may be leaving the handler.
-4. The job is suspended when all branches wait.
+4. The job is suspended when each task of the handler is in a wait, or awaits only tasks that are.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from typing import Any, NamedTuple, TypeVar
 from ..._jobs.outcomes import Suspension
 from ..._runs.halting import Halted
 from ..._runs.handler_run import HandlerRun
-from ..._telemetry.logs import log
+from ..._telemetry.logs import JobWarnings, log
+from .flights import Flights
 from .suspending import suspend
-from .task_states import is_busy, is_inside_timeout, is_leaving_task_group, possible_branches, waits_for_partner
+from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_of
 
 __all__ = ["Branches"]
 
@@ -37,15 +38,20 @@ PAUSE = 0.25
 """Seconds in which an error can reach the handler from the task that it was raised in."""
 BUSY_LIMIT = 10.0
 """Seconds that a run waits for a task that is busy outside of steps. It may never call another."""
+ERROR_LIMIT = 3600.0
+"""Seconds that an error waits for the steps in flight. They may be waiting for the step that has failed."""
 POLL = 0.02
-DEADLOCKED = "job %d (%s) cancels steps that seem to wait for one that has failed. They may run again"
+HELD_BACK = (
+    "holds back an error until its other steps end, and cancels them after an hour: "
+    "a step must not wait for data from another step"
+)
 OVERTAKEN = (
     "job %d (%s) goes on after the error of one task, while its other tasks may still run steps: "
     "use a TaskGroup to cancel them, or return_exceptions=True to wait for them"
 )
 STILL_BUSY = (
-    "job %d (%s) %s although one of its tasks is still busy outside of a step, so later steps of that task do not "
-    "run now: put slow work into steps, and pass timeout= to a wait in place of asyncio.wait_for()"
+    "has waited in vain for a task that is still busy outside of a step, so later steps of that task do not run now: "
+    "put slow work and heartbeats into steps, and pass timeout= to a wait in place of asyncio.wait_for()"
 )
 INSIDE_TIMEOUT = (
     "job %d (%s) is suspended inside asyncio.timeout() or asyncio.wait_for(), which cannot end a wait and starts over "
@@ -55,7 +61,7 @@ INSIDE_TIMEOUT = (
 
 class _Waiter(NamedTuple):
     order: int
-    task: asyncio.Task[Any] | None
+    task: Task | None
     release: asyncio.Future[None]
     wait: Suspension | None
 
@@ -65,11 +71,15 @@ class Branches:
     The tasks of one run that call steps.
     """
 
-    def __init__(self, run: HandlerRun) -> None:
+    def __init__(self, run: HandlerRun, warnings: JobWarnings) -> None:
         self.in_flight = 0
         self._run = run
-        self._branches: set[asyncio.Task[Any]] = set()
-        self._flights: set[asyncio.Task[Any]] = set()
+        self._branches: set[Task] = set()
+        self._warnings = warnings
+        self._flights = Flights(run)
+        self._busy: asyncio.Future[Any] | None = None
+        """What has last kept the job from being suspended."""
+        self._is_idle = False
         self._holds = 0
         self._numbers = count()
         self._coordinator: asyncio.Task[None] | None = None
@@ -81,9 +91,11 @@ class Branches:
         self._errors: list[_Waiter] = []
         self._parked: list[_Waiter] = []
 
-        self._raised_in: set[asyncio.Task[Any] | None] = set()
+        self._raised_in: set[Task | None] = set()
         """The tasks that have had an error since new work last started."""
         self._raised_at = 0.0
+        self._awaited_at_error: list[asyncio.Future[Any]] = []
+        """What the handler was awaiting then. `gather` would leave these tasks running."""
         self._error_positions: set[int] = set()
         self._has_replayed_error = False
         self._late_error: BaseException | None = None
@@ -153,7 +165,7 @@ class Branches:
         Suspend the job as soon as no branch can go on. Returns if the wait has to be checked again before that.
         """
         if self._coordinator is None:
-            if self._run.task is None or not any(possible_branches(self._run)):
+            if self._run.task is None or not any(tasks_of(self._run)):
                 asyncio.get_running_loop().call_soon(self._warn_if_inside_timeout)
                 await asyncio.sleep(0)
                 suspend(self._run, [wait])
@@ -171,11 +183,19 @@ class Branches:
 
     async def fly(self, work: Coroutine[Any, Any, T]) -> T:
         """
-        Do new work. A TaskGroup that cancels it for another task's error has to wait until it is recorded.
+        Do new work. Once there are branches, whoever cancels the caller has to wait until the work is recorded.
         """
         self.in_flight += 1
         try:
-            return await (work if self._coordinator is None else self._shielded(work))
+            if self._coordinator is None:
+                return await work
+            flight = self._flights.start(work)
+            try:
+                await asyncio.wait([flight])
+            except asyncio.CancelledError:
+                await self.holding(self._flights.let_finish(flight))
+                raise
+            return flight.result()
         finally:
             self.in_flight -= 1
             self._note_change()
@@ -195,19 +215,18 @@ class Branches:
             if error is None and not self._run.timed_out:
                 await self._finish_branches()
             self._stop()
-            if self._flights and not (self._run.timed_out or type(error) is asyncio.CancelledError):
-                await asyncio.wait(self._flights)
+            if not (self._run.timed_out or type(error) is asyncio.CancelledError):
+                await self._flights.wait()
         finally:
             self._stop()
-            for flight in self._flights:
-                flight.cancel()
-            if self._flights:
-                await asyncio.wait(self._flights)
+            self._flights.cancel()
+            await self._flights.wait()
             self._coordinator = None
             if error is not None:  # the handler has not got as far as ending them
-                self._branches.update(possible_branches(self._run))
-                for task in self._branches:
+                for task in (*self._branches, *self._awaited_at_error):
                     task.cancel()
+            # Any other task may be a library's and serve other jobs, so it is cancelled only if it calls a step.
+            self._branches.update(tasks_of(self._run))
         if self._late_error is not None:
             raise self._late_error
         if self._has_cancelled_handler and not self._run.task.cancelling():
@@ -218,7 +237,8 @@ class Branches:
         while True:
             await _let_tasks_run()
             has_work = self.in_flight or self._holds or self._starts or self._replays or self._errors
-            if not (has_work or self._must_wait_for_tasks("ends")):
+            unparked = self._branches - {waiter.task for waiter in self._parked}
+            if not (has_work or (any(map(is_working, unparked)) and self._may_wait_longer())):
                 break
             await asyncio.sleep(POLL)
         await _let_tasks_run()  # for the error of a branch that has just ended
@@ -230,43 +250,7 @@ class Branches:
         for waiter in (*self._replays, *self._starts, *self._errors, *self._parked):
             waiter.release.cancel()
 
-    # --- steps in flight
-
-    async def _shielded(self, work: Coroutine[Any, Any, T]) -> T:
-        flight = asyncio.create_task(work)
-        self._flights.add(flight)
-        flight.add_done_callback(self._flight_ended)
-        try:
-            await asyncio.wait([flight])
-        except asyncio.CancelledError:
-            await self.holding(self._cancel(flight))
-            raise
-        return flight.result()
-
-    async def _cancel(self, flight: asyncio.Task[Any]) -> None:
-        try:
-            await _let_tasks_run()
-            if self.is_failing or any(map(is_leaving_task_group, (self._run.task, *self._branches))):
-                await self._let_finish(flight)
-        finally:
-            flight.cancel()
-            await asyncio.wait([flight])
-
-    async def _let_finish(self, flight: asyncio.Task[Any]) -> None:
-        """
-        Wait for at most a lease, as the cancellation may also come from a timeout around a call that hangs.
-        """
-        held = self._run.held
-        give_up_at = _now() + held.delivery.lease_seconds
-        while not (flight.done() or self._run.timed_out or held.lost or held.outcome) and _now() < give_up_at:
-            await asyncio.wait([flight], timeout=PAUSE)
-
-    def _flight_ended(self, flight: asyncio.Task[Any]) -> None:
-        self._flights.discard(flight)
-        if not flight.cancelled():
-            flight.exception()  # its branch raises it, unless that was cancelled
-
-    def _branch_ended(self, task: asyncio.Task[Any]) -> None:
+    def _branch_ended(self, task: Task) -> None:
         if (self._run.halted_by is not None or self._has_returned) and not task.cancelled():
             error = task.exception()  # which also keeps asyncio from logging a halt
             if self._has_returned:
@@ -286,6 +270,7 @@ class Branches:
 
     def _note_change(self) -> None:
         if self._coordinator is not None:
+            self._is_idle = False
             self._changed_at = _now()
             self._changed.set()
 
@@ -340,19 +325,16 @@ class Branches:
         return 0
 
     def _wait_for_flights(self) -> float:
-        """
-        A step in flight may wait for data from the one that has failed. After a lease it is cancelled.
-        """
-        left = self._changed_at + self._run.delivery.lease_seconds - _now()
-        if left > 0 or not (self._flights and all(map(waits_for_partner, self._flights))):
-            return max(left, PAUSE)
-        log.warning(DEADLOCKED, *self._run.held.label, job=self._run.delivery)
-        self._raise_errors()
-        for flight in self._flights:
-            flight.cancel()
-        return 0
+        waited = _now() - self._changed_at
+        if waited >= self._run.delivery.lease_seconds:
+            self._warnings.warn_once(self._run.delivery, HELD_BACK)
+        if waited < ERROR_LIMIT:
+            return PAUSE
+        self._flights.cancel()
+        return self._raise_errors()
 
     def _raise_errors(self) -> float:
+        self._awaited_at_error = [] if self._run.task is None else awaited_by(self._run.task)
         self._raised_in.update(waiter.task for waiter in self._errors)
         self._raised_at = _now()
         _release(self._errors)
@@ -362,7 +344,7 @@ class Branches:
     def _start_work(self) -> float:
         has_caught = any(waiter.task is self._run.task or waiter.task in self._raised_in for waiter in self._starts)
         if self._raised_in and not has_caught:
-            may_clean_up = not self._has_returned and self._run.task is not None and is_busy(self._run.task)
+            may_clean_up = not self._has_returned and any(map(is_working, (self._run.task, *self._raised_in)))
             left = self._raised_at + (BUSY_LIMIT if may_clean_up else PAUSE) - _now()
             if left > 0:
                 return min(left, PAUSE)
@@ -386,7 +368,11 @@ class Branches:
         While other branches are at work, a short backoff or sleep ends without a suspension.
         """
         waits = [waiter.wait for waiter in self._parked if waiter.wait is not None]
-        if not (self.in_flight or self._must_wait_for_tasks("is suspended")):
+        was_idle = self._is_idle
+        self._is_idle = not (self.in_flight or (self._has_busy_task() and self._may_wait_longer()))
+        if self._is_idle and not was_idle:  # look again: a task that has just failed has not woken its parent yet
+            return 0
+        if self._is_idle:
             self._warn_if_inside_timeout()
             with suppress(Halted):
                 suspend(self._run, waits)
@@ -401,18 +387,25 @@ class Branches:
         if any(task and is_inside_timeout(task) for task in tasks):
             log.warning(INSIDE_TIMEOUT, *self._run.held.label, job=self._run.delivery)
 
-    def _must_wait_for_tasks(self, ending: str) -> bool:
+    def _has_busy_task(self) -> bool:
         """
-        Whether a task may be on its way to a step. After `BUSY_LIMIT` this warns instead.
+        Whether a task may be on its way to a step.
         """
-        others = {self._run.task, *self._branches, *possible_branches(self._run)}
-        others -= {asyncio.current_task(), *(waiter.task for waiter in self._parked)}
-        if not any(task and is_busy(task) for task in others):
-            return False
+        parked = [waiter.task for waiter in self._parked]
+        if self._busy is not None:  # first, because `tasks_of` reads the tasks of all jobs
+            self._busy = find_busy([self._busy], parked)
+        if self._busy is None:
+            self._busy = find_busy([*self._branches, *tasks_of(self._run)], parked)
+        return self._busy is not None
+
+    def _may_wait_longer(self) -> bool:
+        """
+        Whether a busy task gets more time. If not, this warns.
+        """
         has_time = self._run.watch is None or self._run.watch.due - time.monotonic() > 2 * PAUSE
         if has_time and _now() < self._changed_at + BUSY_LIMIT:
             return True
-        log.warning(STILL_BUSY, *self._run.held.label, ending, job=self._run.delivery)
+        self._warnings.warn_once(self._run.delivery, STILL_BUSY)
         return False
 
 

@@ -1,15 +1,13 @@
 """
 Steps that write in a transaction which the handler has opened, and has to commit.
 
-Such a step is recorded only after that commit, because a wait or an error would roll its writes back. Sessions are
-noticed when they begin. Connections have no such event that is free for other jobs, so they are looked for among the
-variables of the step's callers.
+Such a step is recorded only after that commit, because a wait or an error would roll its writes back. Sessions and
+connections are noticed when they begin a transaction.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
 import re
 import sys
 from collections.abc import Iterator
@@ -27,13 +25,13 @@ from ..._database.connections.session_watch import session_watcher
 from ..._database.connections.sessions import sync_session
 from ..._database.dialects.base import commits_each_statement
 from ..._jobs.steps import StepFunction, current_step
-from ..timeouts import frames_of_coroutine
+from ..._patches.listeners import listen_once
+from ..._patches.sessions import report_connections
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 
 Owner: TypeAlias = Session | sa.Connection
 
-AROUND_HANDLER = ("sqlqueue._execution.runner", "asyncio.events")
 WRITE = re.compile(
     r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
     r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
@@ -41,6 +39,7 @@ WRITE = re.compile(
 )
 
 _listened_to: WeakSet[sa.Connection] = WeakSet()
+_failed_to_end: WeakSet[sa.RootTransaction] = WeakSet()
 
 
 class OpenWrite:
@@ -49,7 +48,7 @@ class OpenWrite:
     """
 
     def __init__(self, owner: Owner) -> None:
-        self.is_committed = False
+        self._has_seen_commit = False
         self._owner = owner
         self._root = owner.get_transaction()
         self._savepoint = owner.get_nested_transaction()
@@ -61,6 +60,12 @@ class OpenWrite:
         }
         for event, listener in self._listeners.items():
             sa.event.listen(owner, event, listener)
+        if isinstance(owner, sa.Connection):  # its event comes before the COMMIT, which the database may refuse
+            listen_once(owner.dialect, "handle_error", _note_error)
+
+    @property
+    def is_committed(self) -> bool:
+        return self._has_seen_commit and self._root not in _failed_to_end
 
     @property
     def is_open(self) -> bool:
@@ -82,7 +87,7 @@ class OpenWrite:
 
     def _note_commit(self, owner: Owner) -> None:
         is_savepoint = isinstance(owner, Session) and owner.in_nested_transaction()
-        self.is_committed |= self.is_open and not (is_savepoint or self._is_undone)
+        self._has_seen_commit |= self.is_open and not (is_savepoint or self._is_undone)
 
     def _note_rollback(self, owner: Owner, *details: object) -> None:
         self._is_undone |= self._savepoint is not None and owner.get_nested_transaction() is self._savepoint
@@ -102,13 +107,10 @@ class _Origin:
 class OwnSessions:
     """
     The sessions and connections of the application that one run uses.
-
-    Args:
-        is_late: the handler is running already, because it gets its context from `current_job()`.
     """
 
-    def __init__(self, test_connection: sa.Connection | None, *, is_late: bool) -> None:
-        self._is_late = is_late
+    def __init__(self, test_connection: sa.Connection | None) -> None:
+        report_connections(session_watcher)
         self.pushed_outside_steps: str | None = None
         """The name of a job that the handler itself has pushed."""
         self._test_connection = test_connection
@@ -119,6 +121,8 @@ class OwnSessions:
         """For each such step, the ids of the objects that had unsent changes before it."""
 
     def add(self, owner: Owner, connection: sa.Connection | None = None) -> None:
+        if owner is self._test_connection:
+            return
         step = current_step.get()
         if step is not None and step not in self._written:  # the queue commits the session of such a step
             return
@@ -132,32 +136,23 @@ class OwnSessions:
         if current_step.get() is None:
             self.pushed_outside_steps = name
 
-    def find_connections(self, function: StepFunction | None, handler: asyncio.Task[Any] | None) -> None:
+    def add_arguments(self, step: StepFunction) -> None:
         """
-        Add the connections among a step's arguments and the variables of its callers.
+        Add the sessions and connections that a step is given. They may have begun before the run was watched.
         """
-        values = [] if function is None else [*function.args, *function.kwargs.values()]
-        frame = inspect.currentframe()
-        while frame is not None and (module := frame.f_globals.get("__name__", "")) not in AROUND_HANDLER:
-            if not module.startswith("sqlqueue."):
-                values += frame.f_locals.values()
-            frame = frame.f_back
-        if handler is not None:
-            values += [value for frame in frames_of_coroutine(handler.get_coro()) for value in frame.f_locals.values()]
         async_connection = getattr(sys.modules.get("sqlalchemy.ext.asyncio"), "AsyncConnection", None)
-        for value in values:
+        for value in (*step.args, *step.kwargs.values()):
             connection = value.sync_connection if type(value) is async_connection else value
             if type(connection) is sa.Connection:
-                if connection is not self._test_connection and self._owner_of(connection) is None:
-                    self.add(connection, connection)
-            elif self._is_late:
+                self.add(connection, connection)
+            else:
                 self._adopt(value)
 
     def _adopt(self, value: object) -> None:
         """
         Add a session that has begun unnoticed.
         """
-        with suppress(RuntimeError, sa.exc.SQLAlchemyError):  # it has no scope here, or several binds
+        with suppress(LookupError, RuntimeError, sa.exc.SQLAlchemyError):  # it has no scope here, or several binds
             session = sync_session(value)
             if session is not None and session not in self._origins and session.in_transaction():
                 connection = session.connection()
@@ -195,7 +190,8 @@ class OwnSessions:
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
         for origin in self._known().values():
             for connection in origin.connections:
-                _listen_to(connection)
+                if not connection.closed:
+                    _listen_to(connection)
         return [owner.get_transaction() for owner in self._known()]
 
     def stop_watching(self, step: StepFunction) -> list[Owner]:
@@ -258,3 +254,10 @@ def _listen_to(connection: sa.Connection) -> None:
 def _after_statement(connection: sa.Connection, cursor: Any, statement: str, *rest: object) -> None:
     if isinstance(sessions := session_watcher.get(), OwnSessions):
         sessions.note_statement(connection, statement)
+
+
+def _note_error(context: sa.engine.ExceptionContext) -> None:
+    if context.connection is None or context.statement is not None or context.execution_context is not None:
+        return
+    if (transaction := context.connection.get_transaction()) is not None:
+        _failed_to_end.add(transaction)

@@ -38,6 +38,7 @@ from .waits import Waits
 __all__ = ["RunSteps"]
 
 MAX_STEPS = 10_000  # each run reads them all
+DO_NOT_CANCEL = "put a timeout inside the step, and in a task group start each step as a task"
 USE_ANOTHER_NAME = "give each step its own, as in f'page {number}', or use context.retrying() to try one again"
 
 
@@ -55,6 +56,7 @@ class RunSteps:
         self._run = run
         self._database = database
         self._sessions = sessions
+        self._warnings = registry.warnings
         self._history = StepHistory(run, sessions.has_open_transaction)
         self._errors = StepErrors(run)
         self._uncommitted = UncommittedSteps(run, self._history, sessions)
@@ -77,6 +79,8 @@ class RunSteps:
         """Held during a step that blocks its thread."""
         self._unstarted: set[str] = set()
         self._race_loser: str | None = None
+        self._cut_off: str | None = None
+        """A step that a cancellation has ended before it was recorded."""
 
     def step(self, name: str, function: StepFunction, /) -> Any:
         self._reach(Kind.STEP, name, function)
@@ -114,9 +118,9 @@ class RunSteps:
         self._reached[name] = kind
         if function is not None:
             self._calls.check(name, function)
-        if self._history.position(kind, name) is None:
-            self._sessions.find_connections(function, self._run.task)
-            if function is not None and (handled := sys.exception()) is not None:
+        if function is not None and self._history.position(kind, name) is None:
+            self._sessions.add_arguments(function)
+            if (handled := sys.exception()) is not None:
                 self._errors.note_new_step(name, handled)
         if (pushed := self._sessions.pushed_outside_steps) is not None:
             self._sessions.pushed_outside_steps = None
@@ -153,7 +157,7 @@ class RunSteps:
     ) -> Any:
         if (outer := current_step.get()) is not None and outer.run is self._run:
             self._reach(kind, name, function)  # raises at once, as the outer step cannot end before this one
-        branches = self._branches or Branches(self._run)
+        branches = self._branches or Branches(self._run, self._warnings)
         self._branches = branches
         number = branches.enter()
         try:
@@ -189,7 +193,12 @@ class RunSteps:
             if self._errors.has_caught or self._uncommitted:
                 await self._turns.in_thread(self._store_earlier_work)
                 self._check_run()
-            return await work(step)
+            try:
+                return await work(step)
+            except asyncio.CancelledError:
+                if kind is Kind.STEP and (kind, name) not in self._history.stored:
+                    self._cut_off = name
+                raise
 
         if not self._history.is_loaded:
             await branches.holding(self._load())
@@ -274,6 +283,8 @@ class RunSteps:
         if error is not None and run.halted_by is None:
             self.advice = self._errors.advice_for(error)
             self._errors.warn_if_cleaned_up(error)
+        if self._cut_off is not None and not (run.must_end or type(error) is asyncio.CancelledError):
+            warn(run, f"has cancelled the step {self._cut_off!r} from outside, so it may run again: {DO_NOT_CANCEL}")
         self._errors.clear()
         is_over = self._is_over(error)
         if is_over or type(run.halted_by) is Suspended:

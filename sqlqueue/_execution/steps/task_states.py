@@ -1,86 +1,106 @@
 """
-What the tasks of an async handler are doing between their steps. asyncio does not say, so this reads their stacks.
+The tasks of an async handler, and what they wait for.
 
-The answers decide how long a run waits, and whether a cancelled step may finish.
+asyncio has no public way to ask the latter. Whatever is not recognized here counts as busy, which costs a delay.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Iterator
-from contextvars import Context
+from collections.abc import Iterable, Iterator
+from contextvars import Context, ContextVar
 from types import MethodType
-from typing import Any
+from typing import Any, TypeAlias
 
-from ..._jobs.context import run_in
+from ..._jobs.steps import current_step
 from ..._runs.handler_run import HandlerRun
 from ..timeouts import frames_of_coroutine
 
-__all__ = ["is_busy", "is_inside_timeout", "is_leaving_task_group", "possible_branches", "waits_for_partner"]
+__all__ = ["Task", "awaited_by", "current_handler", "find_busy", "is_inside_timeout", "is_working", "tasks_of"]
 
-STEP_METHODS = frozenset(f"{name}_async" for name in ("step", "now", "sleep", "wait_for", "receive", "join"))
-AROUND_HANDLER = ("sqlqueue._execution.runner", "sqlqueue._jobs.middleware")
+Future: TypeAlias = "asyncio.Future[Any]"
+Task: TypeAlias = "asyncio.Task[Any]"
+
 CALLING_HANDLER = ("sqlqueue._execution.handler_call", "sqlqueue._execution.timeouts")
-GROUP_EXIT = "TaskGroup.__aexit__"
-WAITS_FOR_TASKS = (
-    GROUP_EXIT,
-    "Semaphore.acquire",
-    "Lock.acquire",
-    "Barrier.wait",
-    "Queue.get",
-    "Queue.put",
-    "Queue.join",
-    "wait",
-)
-"""The functions of asyncio that only another task can end. Events are missing: sockets use them."""
+GROUP_MODULES = ("asyncio.taskgroups", "anyio._backends._asyncio")
+HANDOVERS = ("Semaphore.acquire", "Lock.acquire", "Barrier.wait", "Queue.get", "Queue.put", "Queue.join", "wait")
+
+current_handler: ContextVar[HandlerRun | None] = ContextVar("sqlqueue_current_handler", default=None)
+"""Set when an async handler is called. The tasks that it starts inherit this, but not those of its middleware."""
 
 
-def possible_branches(run: HandlerRun) -> Iterator[asyncio.Task[Any]]:
+def tasks_of(run: HandlerRun) -> Iterator[Task]:
     """
-    The tasks of a handler that may call a step: the members of a gather or a TaskGroup, and those whose code names one.
-
-    That leaves out heartbeats, the tasks of libraries, and those of middleware around the handler.
+    The task of a handler and all that it has started, except the calling one and those inside of steps.
     """
     for task in asyncio.all_tasks() - {asyncio.current_task()}:
-        parts = gc.get_referents(task)  # its callbacks, and its variables: Task.get_context() needs Python 3.12
-        if not any(type(part) is Context and run_in(part) is run for part in parts):
-            continue
-        frames = list(frames_of_coroutine(task.get_coro()))
-        is_member = any(getattr(part, "__qualname__", "").startswith(("gather.", "TaskGroup.")) for part in parts)
-        names_step = any(not STEP_METHODS.isdisjoint(frame.f_code.co_names) for frame in frames)
-        is_around = any(frame.f_globals.get("__name__") in AROUND_HANDLER for frame in frames)
-        if (is_member or names_step) and not is_around:
-            yield task
+        variables = _variables_of(task)
+        if variables.get(current_handler) is run:
+            step = variables.get(current_step)
+            if step is None or step.run is not run:
+                yield task
 
 
-def waits_for_partner(task: asyncio.Task[Any]) -> bool:
+def _variables_of(task: Any) -> Context:
+    if hasattr(task, "get_context"):
+        variables: Context = task.get_context()
+        return variables
+    # Python 3.11 has no accessor. A task refers to its own variables before those of its callbacks.
+    return next((part for part in gc.get_referents(task) if type(part) is Context), Context())
+
+
+def find_busy(tasks: Iterable[Future], parked: Iterable[Task | None]) -> Future | None:
     """
-    Whether a task waits for another one through a queue, a barrier or an event.
+    Follow what these tasks await, and return a task or future that does not depend on the parked ones alone.
     """
-    frames = list(frames_of_coroutine(task.get_coro()))
-    is_socket = any(str(frame.f_globals.get("__name__")).startswith("anyio.") for frame in frames)
-    return not is_socket and any(
-        frame.f_code.co_qualname.startswith(("Queue.", "Barrier.", "Event.")) for frame in frames
+    seen: set[Future | None] = set(parked)
+    unseen = [task for task in tasks if not task.done()]
+    while unseen:
+        future = unseen.pop()
+        if future not in seen:
+            seen.add(future)
+            if not (awaited := awaited_by(future)):
+                return future
+            unseen += awaited
+    return None
+
+
+def awaited_by(future: Future) -> list[Future]:
+    """
+    The unfinished task, or members of a gather or task group, that a task awaits. Empty if it awaits anything else.
+    """
+    awaited = getattr(future, "_fut_waiter", future)  # a member of a gather may itself be a gather
+    if awaited is None or awaited.done():
+        return []
+    if isinstance(awaited, asyncio.Task):
+        return [] if awaited is future else [awaited]
+    members = getattr(awaited, "_children", None) or _members_of_group(future)
+    return [member for member in members if not member.done()]
+
+
+def _members_of_group(future: Future) -> Iterable[Future]:
+    for frame in frames_of_coroutine(future.get_coro()) if isinstance(future, asyncio.Task) else ():
+        if frame.f_code.co_qualname == "TaskGroup.__aexit__" and frame.f_globals.get("__name__") in GROUP_MODULES:
+            return getattr(frame.f_locals.get("self"), "_tasks", ())
+    return ()
+
+
+def is_working(task: Task | None) -> bool:
+    """
+    Whether a task awaits time or I/O, rather than other tasks, a queue or a lock.
+
+    A suspension must not rely on this, because a pool of connections is a queue too.
+    """
+    if task is None or task.done() or awaited_by(task):
+        return False
+    return not any(
+        frame.f_code.co_qualname in HANDOVERS and str(frame.f_globals.get("__name__")).startswith("asyncio.")
+        for frame in frames_of_coroutine(task.get_coro())
     )
 
 
-def is_busy(task: asyncio.Task[Any]) -> bool:
-    """
-    Whether a task will go on by itself, because it waits for time or I/O rather than for other tasks.
-    """
-    if task.done():
-        return False
-    for frame in frames_of_coroutine(task.get_coro()):
-        name = frame.f_code.co_qualname
-        is_asyncio = str(frame.f_globals.get("__name__")).startswith("asyncio.")
-        if is_asyncio and name in WAITS_FOR_TASKS:
-            return False
-    awaited = task._fut_waiter  # type: ignore[attr-defined]  # noqa: SLF001  # it has no accessor
-    return awaited is None or type(awaited) is asyncio.Future  # those of a task and of a gather are subclasses
-
-
-def is_inside_timeout(task: asyncio.Task[Any]) -> bool:
+def is_inside_timeout(task: Task) -> bool:
     """
     Whether the handler's code in a task is inside `asyncio.timeout()`. Python shows that only while the task waits.
     """
@@ -101,8 +121,3 @@ def _is_open_timeout(part: object) -> bool:
     """
     manager = part.__self__ if type(part) is MethodType else part
     return type(manager) is asyncio.Timeout and manager.when() is not None and "[active]" in repr(manager)
-
-
-def is_leaving_task_group(task: asyncio.Task[Any] | None) -> bool:
-    frames = () if task is None else frames_of_coroutine(task.get_coro())
-    return any(frame.f_code.co_qualname == GROUP_EXIT for frame in frames)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ..._database.connections.session_watch import session_watcher
 from ..._jobs.steps import StepFunction
 from ..._runs.handler_run import HandlerRun
 from ..._steps.records import Step
@@ -107,10 +108,12 @@ class _Watch:
         self._owners: list[Owner] = []
 
     def __enter__(self) -> list[Owner]:
+        self._token = session_watcher.set(self._sessions)  # the calling thread or task may not have inherited it
         self._open_before = self._sessions.watch(self._function)
         return self._owners
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        session_watcher.reset(self._token)
         self._owners += self._sessions.stop_watching(self._function)
         for owner in self._owners if isinstance(error, Exception) else ():
             is_own_transaction = owner.get_transaction() not in self._open_before

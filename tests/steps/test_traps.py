@@ -1,0 +1,64 @@
+"""
+Options that do not do what a job with steps may expect of them are warned of, once for each job name.
+"""
+
+from __future__ import annotations
+
+import pytest
+from sqlalchemy.orm import Session
+
+from sqlqueue import JobContext, batch, chain
+from sqlqueue.middleware import WithoutOverlapping
+from tests.support.steps import start, statuses
+
+PUSHES = {
+    "push": lambda queue, session, job: job.push(session),
+    "push_many": lambda queue, session, job: queue.push_many(session, [job]),
+    "chain": lambda queue, session, job: chain(job).push(session),
+    "batch": lambda queue, session, job: batch([job]).push(session),
+}
+
+
+@pytest.mark.parametrize("how", PUSHES)
+@pytest.mark.parametrize(("options", "runs", "warnings"), [({}, 2, 1), ({"unique_until": "started"}, 4, 0)])
+def test_a_successor_that_is_dropped_as_a_duplicate_of_its_pusher(shop, caplog, how, *, options, runs, warnings):
+    rooms = set()
+
+    def go_on(session: Session, room: int) -> None:
+        PUSHES[how](shop, session, chat.bind(room))
+
+    @shop.job(name="chat", unique=True, **options)
+    def chat(context: JobContext, room: int) -> None:
+        if room not in rooms:
+            rooms.add(room)
+            context.step("go on", go_on, room)
+
+    chat.enqueue_now(1)
+    chat.enqueue_now(2)
+    assert statuses(shop.drain()) == ["done"] * runs
+    assert caplog.text.count('unique_until="started"') == warnings
+
+
+@pytest.mark.any_database
+def test_the_duplicate_of_another_job_is_dropped_in_silence(shop, caplog):
+    mail = shop.job(name="mail", unique=True)(lambda: None)
+    start(shop, lambda context: mail.enqueue_now(), unique=True)
+    mail.enqueue_now()
+    assert (statuses(shop.drain()), caplog.text) == (["done"] * 2, "")
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize(("steps", "options", "warnings"), [("ab", {}, 1), ("ab", {"ordered_by": "fleet"}, 0), ("", {}, 0)])
+def test_a_lock_that_lasts_only_for_one_run(shop, caplog, steps, options, warnings):
+    done = []
+
+    @shop.job(name="rollout", middleware=[WithoutOverlapping()], **options)
+    def rollout(context: JobContext, version: int) -> None:
+        for name in steps:
+            context.step(name, done.append, version)
+
+    rollout.enqueue_now(1)
+    rollout.enqueue_now(2)
+    shop.drain(stopping=True)
+    assert caplog.text.count("ordered_by") == warnings
+    assert warnings or done == sorted(done)
