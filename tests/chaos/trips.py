@@ -18,6 +18,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+import anyio
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
@@ -148,12 +149,16 @@ class Booking:
         # The error of one call comes while the other is in flight.
         branches = [self._call("slow", 0.3), self._call("flaky", 0.05, failures=1)]
         branches += [self._write("flight"), self._write("hotel"), after_sleep(), after_value()]
-        if self._trip % 2:
+        if self._trip % 3 == 0:
             await asyncio.gather(*branches)
-            return
-        async with asyncio.TaskGroup() as group:
-            for branch in branches:
-                group.create_task(branch)
+        elif self._trip % 3 == 1:
+            async with asyncio.TaskGroup() as group:
+                for branch in branches:
+                    group.create_task(branch)
+        else:
+            async with anyio.create_task_group() as group:
+                for branch in branches:
+                    group.start_soon(asyncio.wait_for, branch, None)
 
     async def _confirm(self) -> None:
         """Runs twice, as the client retries the job from its review."""

@@ -12,7 +12,7 @@ from tests.support.simulation.history import QUEUES
 from tests.support.simulation.tables import Row
 
 MAX_ATTEMPTS = 3
-FORMS = ("alone", "gather", "TaskGroup", "return_exceptions")
+FORMS = ("alone", "gather", "TaskGroup", "anyio", "return_exceptions")
 SUSPENSIONS = ("wait:sleep", "wait:backoff", "wait:signal", "wait:join")
 
 

@@ -16,11 +16,12 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, JoinFailed, JoinTimeout, SignalTimeout
-from tests.support.internals import run_of
+from tests.support.internals import Suspended, run_of
 from tests.support.simulation.network import EPOCH
 from tests.support.simulation.steps import calls, checks
 from tests.support.simulation.steps.flows import Block, Call, Flow, Step
 from tests.support.simulation.tables import effects
+from tests.support.steps import in_anyio_group
 
 Outcomes = dict[Step, object]
 
@@ -75,11 +76,13 @@ class Run:
             return
         # A branch acts only on its own outcomes, and on those from before the block.
         copies = [dict(outcomes) for _ in block.branches]
-        branches = map(self._follow_branch, block.branches, copies)
+        branches = map(self._follow_after_pool, block.branches, copies)
         if block.form == "TaskGroup":
             async with asyncio.TaskGroup() as group:
                 for branch in branches:
                     group.create_task(branch)
+        elif block.form == "anyio":
+            await in_anyio_group(*branches)
         else:
             for result in await asyncio.gather(*branches, return_exceptions=block.form == "return_exceptions"):
                 if isinstance(result, Declined):
@@ -87,6 +90,21 @@ class Run:
         self._count(block.form)
         for copy in copies:
             outcomes.update(copy)
+
+    async def _follow_after_pool(self, steps: list[Step], outcomes: Outcomes) -> None:
+        """A branch may first wait for a pool, and the job must not be suspended meanwhile."""
+        if self._world.random.random() < 0.2:
+            pool = asyncio.Queue()
+            asyncio.get_running_loop().call_later(0.4 * self._world.random.random(), pool.put_nowait, None)
+            self._count("branch waits for a pool")
+            try:
+                await pool.get()
+            finally:
+                self._check(self._check_not_suspended, steps[0])
+        await self._follow_branch(steps, outcomes)
+
+    def _check_not_suspended(self, world: Any, step: Step) -> None:
+        assert not isinstance(run_of(self._context).halted_by, Suspended), f"D3 the job is suspended on its way to {step}"
 
     async def _follow_branch(self, steps: list[Step], outcomes: Outcomes) -> None:
         for step in steps:
