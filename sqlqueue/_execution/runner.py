@@ -145,10 +145,11 @@ def _conclude(
     outcome = judge(result)
     if call.trace is not None:
         # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
-        # The trace began before a step had secrets, so it would show the error's variables.
-        is_shown = len(result.jobs) == 1 and not run.held.lost and not run.has_secret_step
+        is_shown = len(result.jobs) == 1 and not run.held.lost
         if is_shown and outcome.timed_out:  # the worker would report the failure again if it killed the child meanwhile
             run.host.postpone_kill(REPORT_SECONDS)
+        if run.is_sensitive:  # a step in another thread may have made it so, outside of the trace
+            call.trace.hide_values()
         outcome = call.trace.end(outcome, cause if is_shown else None, run.delivery, may_be_killed=run.host.is_child)
     traceback = outcome.failure and outcome.failure.traceback  # a Release that misses the deadline has none
     if not traceback or result.is_sensitive:

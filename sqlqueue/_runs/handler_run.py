@@ -119,8 +119,6 @@ class HandlerRun:
     """Supplies the defaults of arguments that were left out. None for a chunked handler."""
     is_sensitive: bool = False
     """An error may quote a `Sensitive` argument of the job or of a step."""
-    has_secret_step: bool = False
-    """The run became sensitive only at a step."""
     layers: Sequence[object] = ()
     """Its middleware, the outermost first. A rate limit removes itself and what is outside of it."""
     permits: Mapping[object, Throttle] | None = None

@@ -92,6 +92,9 @@ class RunTrace:
         with suppress(BaseException):
             self._mark_failed = self._stack.enter_context(tracer.run(delivery, is_sensitive=is_sensitive))
 
+    def hide_values(self) -> None:
+        self._tracer.hide_values()
+
     def end(
         self,
         outcome: Outcome,

@@ -71,7 +71,7 @@ def test_commands_and_log_lines_name_the_step(shop, database, caplog, message):
 
 @pytest.mark.parametrize("has_retries", [False, True])
 @pytest.mark.parametrize("function", [fetch, fetch_in_session, fetch_async, fetch_in_async_session])
-def test_each_kind_of_step_is_named_and_has_only_the_frames_of_the_application(shop, function, has_retries):
+def test_each_kind_of_step_is_named_and_has_only_the_frames_of_the_application(shop, caplog, function, has_retries):
     def steps(context):
         return context.retrying(max_attempts=2, backoff=Fixed(0)) if has_retries else context
 
@@ -80,6 +80,7 @@ def test_each_kind_of_step_is_named_and_has_only_the_frames_of_the_application(s
     else:
         failure = failure_of(shop, lambda context: steps(context).step("page 2", function, 2))
     assert failure.error_message.startswith("in the step 'page 2': it is down")
+    assert ("attempt 1 of 2 of the step 'page 2' raised" in caplog.text) is has_retries
     assert set(functions_in(failure.traceback)) - {"<lambda>"} == {"handler", function.__name__, "fetch"}
 
 
@@ -103,6 +104,7 @@ def test_a_task_group_names_the_step(shop):
     assert failure_of(shop, flow, start_async).error_message.startswith("in the step 'page 2': ")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_timeout_names_the_step_that_it_has_interrupted(shop, is_async):
     def hang():
@@ -160,7 +162,7 @@ def test_a_sensitive_job_names_no_step(shop, caplog):
         raise ConnectionError
 
     token = "hunter2"
-    failure = failure_of(shop, lambda context: context.step(f"log in {token}", log_in, token))
+    failure = failure_of(shop, lambda context: context.retrying(backoff=Fixed(0)).step(f"log in {token}", log_in, token))
     assert token not in failure.error_message + failure.traceback + caplog.text
 
 

@@ -143,6 +143,12 @@ WITH_TASKS = """
             thread.join()
         await context.step_async("charge", spawn, card)
 
+    async def after_a_step_in_a_thread(context, card):
+        def accept(card: Annotated[str, Sensitive]) -> None: ...
+
+        await asyncio.get_running_loop().run_in_executor(None, context.step, "accept", accept, card)
+        refuse(card)
+
     async def never_awaited(context, card):
         tasks.append(asyncio.create_task(context.step_async("charge", charge, card)))
         await asyncio.wait(tasks)
@@ -178,6 +184,7 @@ WORK = """
     [
         *(f"plain.enqueue_now({body!r})" for body in ("gathered", "grouped", "after_the_step", "in_a_thread", "never_awaited")),
         "plain.enqueue_now('never_awaited', patches=False)",
+        "plain.enqueue_now('after_a_step_in_a_thread')",
         *(f"secret.enqueue_now({body!r}, 'HUNTER2'.lower())" for body in ("grouped", "without_a_step")),
     ],
 )

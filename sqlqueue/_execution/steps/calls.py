@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from types import MethodType
 from typing import Any, NoReturn
 
 import sqlalchemy as sa
@@ -72,11 +71,8 @@ class StepCalls:
     def check(self, name: str, function: StepFunction) -> None:
         if function.signature.has_secrets and not self._run.is_sensitive:  # for the rest of the run
             self._run.is_sensitive = True
-            self._run.has_secret_step = True
             if tracing.tracer is not None:
                 tracing.tracer.hide_values()
-        if type(function.function) is MethodType and self._run.step_source is not None:
-            self._history.has_reached_now |= function.function == self._run.step_source.step_runner().current_time
         self._results.check_annotation(name, function.signature)
 
     def call(self, function: StepFunction, step: Step) -> Any:

@@ -76,8 +76,6 @@ class StepHistory:
         self.stored: dict[tuple[Kind, str], Step] = {}
         self.returned: list[Step] = []
         """The forgotten waits whose values the job gets again, the oldest first."""
-        self.has_reached_now = False
-        """The handler has called `context.now()` in this run."""
         self._run = run
         self._has_own_transaction = has_own_transaction
         self._positions: dict[tuple[Kind, str], int] = {}

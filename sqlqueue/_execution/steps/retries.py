@@ -59,8 +59,9 @@ class StepRetries:
             delay = policy.delay_after(error, failures)
             due_at = self._history.database_time() + timedelta(seconds=delay)
             backoff = backoff._replace(state=WAITING if delay else DONE, due_at=due_at)
-            text = "job %d (%s): attempt %d of %d of a step raised %s, again in %.1f s"
-            details = (failures, policy.max_attempts, type(cause_of(error)).__name__, delay)
+            text = "job %d (%s): attempt %d of %d of %s raised %s, again in %.1f s"
+            which = "a step" if self._run.is_sensitive else f"the step {step.name!r}"  # a name may hold an argument
+            details = (failures, policy.max_attempts, which, type(cause_of(error)).__name__, delay)
             log.warning(text, *self._run.held.label, *details, job=self._run.delivery)
         return self._history.record(backoff)
 

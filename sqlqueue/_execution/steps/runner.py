@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
+from types import MethodType
 from typing import Any
 
 from ..._database.queue_database import QueueDatabase
@@ -118,6 +119,8 @@ class RunSteps:
         self._reached[name] = kind
         if function is not None:
             self._calls.check(name, function)
+            if type(function.function) is MethodType and function.function == self.current_time:
+                self._waits.uses_now = True
         if function is not None and self._history.position(kind, name) is None:
             self._sessions.add_arguments(function)
             if (handled := sys.exception()) is not None:

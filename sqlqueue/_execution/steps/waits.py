@@ -57,6 +57,8 @@ class Waits:
         errors: StepErrors,
         uncommitted: UncommittedSteps,
     ) -> None:
+        self.uses_now = False
+        """The handler has called `context.now()` in this run."""
         self._run = run
         self._history = history
         self._errors = errors
@@ -123,7 +125,7 @@ class Waits:
         left = time - step.started_at - timedelta(seconds=self._run.delivery.clock_offset)
         if -self._history.lag < left.total_seconds() <= 0:  # the date may still lie ahead
             left = timedelta.resolution
-        if left <= timedelta(0) and time > step.started_at and not self._history.has_reached_now:
+        if left <= timedelta(0) and time > step.started_at and not self.uses_now:
             log.warning(SKIPPED_BY_CLOCK, *self._run.held.label, step.kind, job=self._run.delivery)
         return step.started_at + max(left, timedelta(0))
 
