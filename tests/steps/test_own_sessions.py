@@ -131,6 +131,26 @@ def test_a_commit_that_is_refused_does_not_count(shop, engine, observer, written
 
 
 @pytest.mark.any_database
+def test_a_commit_counts_after_a_statement_that_has_failed(shop, engine, written):
+    def flow(context):
+        with engine.begin() as db:
+            context.step("write", WRITES["core"], db)
+            with suppress(sa.exc.DBAPIError), db.begin_nested():
+                db.exec_driver_sql("SELECT * FROM missing")
+
+    start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["done"], ["a"])
+
+
+@pytest.mark.any_database
+def test_a_step_may_write_in_the_transaction_of_a_test(queue, engine, written):
+    with engine.connect() as db, db.begin():
+        start(queue, lambda context: context.step("write", WRITES["core"], db))
+        queue.drain(db).assert_all_done()
+    assert written() == ["a"]
+
+
+@pytest.mark.any_database
 def test_a_job_without_a_context_pays_one_call_for_a_transaction(shop, written):
     other = sa.create_engine("sqlite://")
     calls = []

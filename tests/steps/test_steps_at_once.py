@@ -223,7 +223,7 @@ def test_transactional_steps_take_turns_and_keep_their_sessions_to_themselves(sh
 @each_way
 def test_the_timeout_of_the_job_ends_the_steps_in_flight(shop, slow, together, caplog):
     id = start_async(shop, lambda context: together(*(context.step_async(n, slow, n, 600) for n in "ab")), timeout=0.2, max_attempts=1)
-    shop.drain()
+    shop.drain(lease=3600)  # which the steps must not get to finish
     assert (shop.lookup(id).reason, shop.lookup(id).steps) == ("timed_out", ())
     assert "from outside" not in caplog.text
 
@@ -559,27 +559,26 @@ def test_a_step_that_a_group_cuts_off_in_its_own_block_is_warned_of(shop, effect
 
 
 @pytest.mark.parametrize("together", [asyncio.gather, in_group, in_anyio_group])
-def test_an_error_is_not_stored_while_its_task_cleans_up(shop, together):
-    flaky = failing(1)
-
+def test_a_task_that_has_caught_an_error_may_wait_for_the_next_step_of_another(shop, together):
     async def flow(context):
-        raised = asyncio.Event()
+        caught = asyncio.Event()
+        finished = asyncio.Event()
 
         async def first():
             try:
-                await context.step_async("flaky", flaky)
-            finally:
-                raised.set()
-                await asyncio.sleep(0.4)  # closes a client
+                await context.step_async("flaky", failing(1))
+            except ConnectionError:
+                caught.set()
+            await finished.wait()
 
         async def second():
-            await raised.wait()
-            await context.step_async("next", str)
+            await caught.wait()
+            await context.step_async("next", finished.set)
 
         await together(first(), second())
 
-    start_async(shop, flow)
-    assert statuses(shop.drain()) == ["retrying", "done"]
+    start_async(shop, flow, timeout=9)  # less than the pause for a handler that cleans up
+    assert statuses(shop.drain()) == ["done"]
 
 
 def test_gathered_receives_keep_the_order_of_their_mailbox(shop):

@@ -4,10 +4,12 @@ Options that do not do what a job with steps may expect of them are warned of, o
 
 from __future__ import annotations
 
+import shutil
+
 import pytest
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, batch, chain
+from sqlqueue import JobContext, Queue, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from tests.support.steps import start, statuses
 
@@ -62,3 +64,12 @@ def test_a_lock_that_lasts_only_for_one_run(shop, caplog, steps, options, warnin
     shop.drain(stopping=True)
     assert caplog.text.count("ordered_by") == warnings
     assert warnings or done == sorted(done)
+
+
+def test_a_job_with_the_same_id_on_another_shard_is_not_the_pusher(file_with_tables, tmp_path, caplog):
+    urls = {name: f"sqlite:///{shutil.copyfile(file_with_tables, tmp_path / name)}" for name in ("eu", "us")}
+    with Queue(shards=urls) as queue:
+        mail = queue.job(name="mail", unique=True)(lambda: None).options(shard="us", delay=60)
+        flow = queue.job(name="flow", unique=True)(lambda: mail.enqueue_now().created)
+        assert flow.options(shard="eu").enqueue_now().id == mail.enqueue_now().id
+        assert (statuses(queue.drain()), caplog.text) == (["done"], "")

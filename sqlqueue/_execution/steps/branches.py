@@ -43,7 +43,7 @@ ERROR_LIMIT = 3600.0
 POLL = 0.02
 HELD_BACK = (
     "holds back an error until its other steps end, and cancels them after an hour: "
-    "a step must not wait for data from another step"
+    "a step must not wait for another step, or for a lock or connection that another task holds"
 )
 OVERTAKEN = (
     "job %d (%s) goes on after the error of one task, while its other tasks may still run steps: "
@@ -344,7 +344,7 @@ class Branches:
     def _start_work(self) -> float:
         has_caught = any(waiter.task is self._run.task or waiter.task in self._raised_in for waiter in self._starts)
         if self._raised_in and not has_caught:
-            may_clean_up = not self._has_returned and any(map(is_working, (self._run.task, *self._raised_in)))
+            may_clean_up = not self._has_returned and is_working(self._run.task)
             left = self._raised_at + (BUSY_LIMIT if may_clean_up else PAUSE) - _now()
             if left > 0:
                 return min(left, PAUSE)
