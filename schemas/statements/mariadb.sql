@@ -316,7 +316,8 @@ UPDATE sqlqueue_jobs
 SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused) THEN sqlqueue_jobs.attempts - :unused
     ELSE sqlqueue_jobs.attempts END,
     available_at=(UTC_TIMESTAMP(6) + INTERVAL :delay MICROSECOND), reserved_until=:reserved_until, reserved_by=:reason,
-    last_error=coalesce(:error, sqlqueue_jobs.last_error), progress=:progress
+    last_error=coalesce(:error, sqlqueue_jobs.last_error),
+    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END
 WHERE sqlqueue_jobs.id = :row;
 
 COMMIT;

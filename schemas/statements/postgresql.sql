@@ -418,7 +418,8 @@ SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused::INTEGER) THEN sqlqueu
     ELSE sqlqueue_jobs.attempts END,
     available_at=(statement_timestamp() + :delay::BIGINT * interval '1 microsecond'),
     reserved_until=:reserved_until::TIMESTAMP WITH TIME ZONE, reserved_by=:reason::VARCHAR,
-    last_error=coalesce(:error::VARCHAR, sqlqueue_jobs.last_error), progress=:progress::VARCHAR
+    last_error=coalesce(:error::VARCHAR, sqlqueue_jobs.last_error),
+    progress=CASE WHEN (:suspended::INTEGER = :param_1::INTEGER) THEN sqlqueue_jobs.progress END
 WHERE sqlqueue_jobs.id = :row::BIGINT;
 
 SELECT (

@@ -310,7 +310,7 @@ SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused) THEN sqlqueue_jobs.at
         strftime('%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', (:delay + 999) / 1000 / 1000.0)) || '000'
     ),
     reserved_until=:reserved_until, reserved_by=:reason, last_error=coalesce(:error, sqlqueue_jobs.last_error),
-    progress=:progress
+    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END
 WHERE sqlqueue_jobs.id = :row;
 
 COMMIT;
