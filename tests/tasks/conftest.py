@@ -16,6 +16,23 @@ from dramatiq.results.backends import StubBackend
 
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
+from tests.support.brokers import RabbitMQ, Redis
+from tests.support.servers import needed
+
+
+def _running(kind):
+    """Tests share the server, so each uses queues of its own."""
+
+    @pytest.fixture(scope="session", name=kind.name)
+    def fixture(tmp_path_factory):
+        with kind(needed(kind.find(), kind.name, "sqlite"), tmp_path_factory.mktemp(kind.name)) as server:
+            yield server
+
+    return fixture
+
+
+rabbitmq = _running(RabbitMQ)
+redis = _running(Redis)
 
 
 def _task(app, **options):
