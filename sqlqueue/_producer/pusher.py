@@ -135,6 +135,8 @@ class Pusher:
         self._tables = database.tables
         self._listeners = listeners
         self.max_payload = max_payload
+        self.limit_name: str = "max_payload"
+        """What the application calls that setting."""
         self._interceptors: list[Interceptor] = []
 
     def add_shard(self, name: str, listeners: Listeners) -> Pusher:
@@ -567,7 +569,7 @@ class Pusher:
         if isinstance(job, SizedJob):
             return
         if len(job.payload) > self.max_payload and not is_encrypted(from_json(job.payload)):
-            size = f"{len(job.payload)} bytes as JSON, more than max_payload={self.max_payload}"
+            size = f"{len(job.payload)} bytes as JSON, more than {self.limit_name}={self.max_payload}"
             raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
 
     def _after_writing(

@@ -6,6 +6,7 @@ It needs the extra `celery`.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Literal
 
@@ -14,16 +15,17 @@ from kombu.serialization import prepare_accept_content
 
 from celery import Celery
 
+from .._jobs.options import check_queue_name
 from .._jobs.url_objects import URLText, unwrap_url
 from .._jobs.wording import type_name
 from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
 from ._bootstep import bootstep_for
-from ._control import Control
+from ._control import Control, TwoSidedControl
 from ._events import drop_events
 from ._sending import Producer
-from ._transport import connection
+from ._sides import Sides
 
 __all__ = ["attach", "queue_of", "take_over"]
 
@@ -35,6 +37,7 @@ def attach(
     app: Celery,
     queue: Queue,
     *,
+    queues: Iterable[str] | None = None,
     schedules: bool = False,
     first_priority: Literal["lowest", "highest"] | None = None,
     default_shard: str | None = None,
@@ -47,6 +50,7 @@ def attach(
     A send commits by itself, unless it is made inside `queue.joining(session)`.
 
     Args:
+        queues: the queues that move to the database. All others stay on `broker_url`. By default all move.
         schedules: let the workers fire `beat_schedule`. Then do not run `celery beat`.
         first_priority: which number runs first: `"lowest"` as on Redis, or `"highest"` as on RabbitMQ. The default
             follows from `broker_url`.
@@ -71,17 +75,28 @@ def attach(
             "this Celery application is attached to a queue already. "
             "If its broker URL begins with sqlqueue+, call attach before its first use"
         )
+    moved = None if queues is None else _checked_queues(queues, has_schedules=schedules)
     applications = Applications.of(queue)
-    library = applications.add(app, schedules, default_shard)
+    library = applications.add(app, schedules, default_shard, moved)
     producer = Producer(app, library, first_priority)
-    app.producer_or_acquire = producer.acquire
-    app.amqp.Connection = partial(connection, bridge=library.bridge)
-    app.control_cls = partial(Control, library.bridge)
-    drop_events(app)
+    sides = Sides(app, queue, producer, moved)
+    app.producer_or_acquire = sides.acquire
+    app.control_cls = partial(Control if moved is None else TwoSidedControl, library.bridge)
+    if moved is None:
+        app.amqp.Connection = sides.connection
+        drop_events(app)
     _forget_broker(app)
     app.steps["worker"].add(bootstep_for(applications, library))
     setattr(app, QUEUE, queue)
     setattr(app, ATTACHED, producer)  # last, because the loader reads it without a lock
+
+
+def _checked_queues(queues: object, *, has_schedules: bool) -> frozenset[str]:
+    if isinstance(queues, str | bytes) or not isinstance(queues, Iterable):
+        raise OptionError(f'queues must be a list of names, such as ["mail"], got {type_name(queues)}')
+    if has_schedules:
+        raise OptionError("schedules=True cannot be combined with queues: keep «celery beat» until all have moved")
+    return frozenset(check_queue_name(name, "queues") for name in queues)
 
 
 def _forget_broker(app: Celery) -> None:
@@ -118,7 +133,8 @@ def _require_attached(app: Celery) -> None:
     if not hasattr(app, ATTACHED):
         raise NotConfigured(
             "this application is not attached: call attach(app, queue) first, "
-            "or set CELERY_LOADER=sqlqueue.celery.loader:Loader and a broker URL such as sqlqueue+postgresql://…"
+            "or set CELERY_LOADER=sqlqueue.celery.loader:Loader and a broker URL such as sqlqueue+postgresql://…, "
+            "or CELERY_SQLQUEUE_URL in place of that"
         )
 
 

@@ -62,8 +62,10 @@ class Applications:
         libraries = parts_of(queue).registry.libraries if isinstance(queue, Queue) else []  # the bridge refuses others
         return next((library for library in libraries if isinstance(library, cls)), None) or cls(queue)
 
-    def add(self, app: Celery, schedules: bool, default_shard: str | None) -> CeleryLibrary:
-        library = CeleryLibrary(app, Bridge(self._queue, self, self._tell, default_shard), schedules)
+    def add(
+        self, app: Celery, schedules: bool, default_shard: str | None, queues: frozenset[str] | None
+    ) -> CeleryLibrary:
+        library = CeleryLibrary(app, Bridge(self._queue, self, self._tell, default_shard), schedules, queues)
         self._candidates.append(library)
         self._is_settled = False
         if len(self._candidates) == 1:

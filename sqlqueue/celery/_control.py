@@ -5,7 +5,6 @@ Celery's control commands. Revoking, purging and some questions are supported. T
 from __future__ import annotations
 
 import hashlib
-import signal
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
@@ -13,22 +12,28 @@ from typing import Any
 from celery.app import control
 from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
-from celery.platforms import signals
 from celery.utils.functional import maybe_list
+from kombu.exceptions import OperationalError
 from kombu.matcher import match
 
 from celery import Celery, states
 
+from .._database.dialects.urls import BROKER_SCHEME
 from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
 from .._tasks.bridge import Bridge
-from ..errors import LockTimeout, NotConfigured
+from .._telemetry.logs import log
+from ..errors import LockTimeout, NotConfigured, SqlQueueError
 from ._errors import translating_outages
 from ._events import NO_EVENTS
 from ._inspecting import QUESTIONS, answer
+from ._transport import is_database, purge
 
-__all__ = ["Control", "check_settings", "revocation_keys"]
+__all__ = ["Control", "TwoSidedControl", "check_settings", "revocation_keys"]
 
+REVOKING = ("revoke", "revoke_by_stamped_headers")
+ENDING_SIGNALS = ("TERM", "KILL", "15", "9")  # not from the module signal, which has no SIGKILL on Windows
+NO_OTHER_SIGNAL = "terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up"
 REPLACEMENTS = {
     "report": "queue.workers(), or «sqlqueue status»",
     "scheduled reserved query_task": "queue.find(…), or «sqlqueue jobs list»",
@@ -39,12 +44,16 @@ REPLACEMENTS = {
 }
 
 
-def check_settings(app: Celery) -> None:
+def check_settings(app: Celery, *, keeps_broker: bool) -> None:
     """
     Raise `NotConfigured` if a setting needs a broker.
     """
     if isinstance(app.backend, RPCBackend):
-        raise NotConfigured("the result backend rpc:// needs a broker: use another one, such as db+postgresql://")
+        raise NotConfigured(
+            "the result backend rpc:// needs a broker for all queues: use another one, such as db+postgresql://"
+        )
+    if keeps_broker and str(app.conf.broker_write_url).startswith(BROKER_SCHEME):
+        raise NotConfigured("only some queues are moved, so broker_url has to name the broker of the others")
 
 
 def revocation_keys(ids: Iterable[object], stamps: Mapping[str, Any]) -> list[str]:
@@ -59,8 +68,10 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         super().__init__(app)
         self._bridge = bridge
 
-    def purge(self, connection: object = None) -> int:
-        counts = (shard.clear(name) for shard in self._bridge.each_shard() for name in self.app.amqp.queues)
+    def purge(self, connection: Any = None) -> int:
+        if connection is not None and not is_database(connection):
+            return int(super().purge(connection))
+        counts = (purge(self._bridge.queue, name) for name in self.app.amqp.queues)
         return translating_outages(lambda: sum(counts))
 
     discard_all = purge
@@ -77,7 +88,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
     ) -> Any:
         if command in QUESTIONS:
             return self._ask(command, arguments or {}, maybe_list(destination), **more)
-        if command not in ("revoke", "revoke_by_stamped_headers"):
+        if command not in REVOKING:
             if "events" in command:
                 raise NotConfigured(NO_EVENTS)
             matches = (what for commands, what in REPLACEMENTS.items() if command in commands.split())
@@ -87,10 +98,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
             raise NotConfigured("a task is revoked for all workers: leave out the destination")
         arguments = {**(arguments or {}), **more}
         terminate = bool(arguments.get("terminate"))
-        if terminate and signals.signum(arguments.get("signal") or "TERM") not in (signal.SIGTERM, signal.SIGKILL):
-            raise NotConfigured(
-                "terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up"
-            )
+        if _has_other_signal(arguments):
+            raise NotConfigured(NO_OTHER_SIGNAL)
         ids = maybe_list(arguments.get("task_id")) or []
         stamps = arguments.get("headers") or {}
         stamps_by_name = stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps)
@@ -137,3 +146,56 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
             for node_reply in replies:
                 callback(node_reply)
         return replies
+
+
+class TwoSidedControl(control.Control):  # type: ignore[misc]  # Celery has no types
+    """
+    Celery's own commands, while some queues stay on the broker. Revocations and pings also reach the database.
+    """
+
+    def __init__(self, bridge: Bridge, app: Celery) -> None:
+        super().__init__(app)
+        self._database = Control(bridge, app)
+
+    def broadcast(self, command: str, arguments: Any = None, destination: Any = None, *rest: Any, **more: Any) -> Any:
+        on_broker = partial(super().broadcast, command, arguments, destination, *rest, **more)
+        if command == "ping" and more.get("reply"):
+            return self._ping(on_broker, maybe_list(destination), more)
+        if command not in REVOKING:
+            return on_broker()
+        try:
+            ours = self._revoke(command, {**(arguments or {}), **more})
+        finally:  # nobody knows which side has the task, so an outage of one must not spare the other
+            theirs = on_broker()
+        return [*theirs, *ours] if ours else theirs
+
+    def _revoke(self, command: str, arguments: dict[str, Any]) -> Any:
+        if _has_other_signal(arguments):
+            log.warning("a task that sqlqueue is running goes on: %s", NO_OTHER_SIGNAL)
+            arguments["terminate"] = False
+        return self._database.broadcast(command, arguments, reply=arguments.get("reply"))
+
+    def _ping(self, on_broker: Callable[..., Any], destination: list[str] | None, more: Mapping[str, Any]) -> Any:
+        """
+        An outage of one side must not fail the probe of a worker on the other.
+        """
+        try:
+            ours = self._database.broadcast("ping", None, destination, **more)
+        except (OperationalError, SqlQueueError) as error:
+            log.warning("only the broker's workers are asked: %s", error)
+            ours = []
+        wanted = more.get("limit") or len(destination or ())
+        if 0 < wanted <= len(ours):
+            return ours
+        try:
+            return [*ours, *on_broker(limit=wanted - len(ours) if wanted else None)]
+        except OperationalError as error:
+            if not ours:
+                raise
+            log.warning("the broker's workers cannot be asked: %s", error)
+            return ours
+
+
+def _has_other_signal(arguments: Mapping[str, Any]) -> bool:
+    name = str(arguments.get("signal") or "TERM").upper().removeprefix("SIG")
+    return bool(arguments.get("terminate")) and name not in ENDING_SIGNALS

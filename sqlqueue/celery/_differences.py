@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Iterator
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from celery.app.defaults import DEFAULTS
 from celery.utils.imports import symbol_by_name
@@ -23,6 +23,7 @@ __all__ = [
     "IN_THREADS",
     "OWN_STEP",
     "check_any_worker",
+    "check_consumer_steps",
     "check_own_worker",
     "consumer_extensions",
     "is_batched",
@@ -31,6 +32,8 @@ __all__ = [
 
 OWN_STEP = "sqlqueue.celery.HandOver"
 IN_THREADS = ("thread", "gevent", "eventlet")
+MIN_BACKEND_RETRIES = 20
+"""With Celery's default pauses, so many last about a minute."""
 USE_CELERY = "run «celery worker» instead"
 NO_BATCHES = (
     "the task {} uses celery-batches, which needs Celery's consumer: "
@@ -55,15 +58,22 @@ SETTINGS_OF_THE_COMMAND = (
 SIGNALS_OF_THE_COMMAND = ("heartbeat_sent", "worker_before_create_process")
 
 
-def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) -> None:
-    """
-    Refuse or report what needs a broker or Celery's consumer.
-    """
-    if steps := ", ".join(sorted(map(str, app.steps["consumer"]))):
+def check_consumer_steps(app: Celery, *, keeps_broker: bool) -> None:
+    steps = ", ".join(sorted(map(str, app.steps["consumer"])))
+    if steps and keeps_broker:
+        log.warning("the consumer bootsteps run only in the workers of the broker's queues: %s", steps)
+    elif steps:
         raise NotConfigured(
             f"there is no broker, so the consumer bootsteps cannot run ({steps}): "
             'add them to app.steps["worker"], or consume other messages in a separate process'
         )
+
+
+def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) -> None:
+    """
+    Report what needs a broker or Celery's consumer, and what an outage would break.
+    """
+    _check_backend(app.backend)
     if wants_events:
         log.warning("worker_send_task_events and -E have no effect: %s", NO_EVENTS)
     if app.conf.get("beat_enable_remote_control"):
@@ -75,6 +85,15 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
         log.warning(
             "with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, "
             "whatever the setting's value"
+        )
+
+
+def _check_backend(backend: Any) -> None:
+    is_database = any(base.__module__ == "celery.backends.database" for base in type(backend).__mro__)
+    if is_database and not (backend.always_retry and backend.max_retries >= MIN_BACKEND_RETRIES):
+        log.warning(
+            "the result backend gives up during a short outage of its database, which can strand a chord: "
+            "set result_backend_always_retry=True and result_backend_max_retries=100"
         )
 
 

@@ -34,7 +34,7 @@ def answer(
     """
     The reply of each healthy node that is asked, by its name.
     """
-    by_shard = read_shards(bridge, _celery_workers, needs_all=question == "active")
+    by_shard = read_shards(bridge.queue, _celery_workers, needs_all=question == "active")
     workers = [worker for found in by_shard.values() for worker in found if is_asked(_node_name(worker))]
     if question == "active":
         return _active(bridge, workers, safe=bool(arguments.get("safe")))
@@ -62,7 +62,7 @@ def _node_name(worker: HealthyWorker) -> str:
 def _active(bridge: Bridge, workers: Iterable[HealthyWorker], *, safe: bool) -> dict[str, Any]:
     by_name = {worker.info.name: worker for worker in workers}
     replies: dict[str, Any] = {_node_name(worker): [] for worker in by_name.values()}
-    for shard, rows in read_shards(bridge, partial(held_jobs, workers=list(by_name)), needs_all=True).items():
+    for shard, rows in read_shards(bridge.queue, partial(held_jobs, workers=list(by_name)), needs_all=True).items():
         for row in rows:
             worker = by_name[row["worker"]]
             replies[_node_name(worker)].append(describe_active(row, shard, worker, safe=safe))

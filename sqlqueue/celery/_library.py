@@ -29,6 +29,7 @@ from ._control import check_settings
 from ._differences import (
     IN_THREADS,
     check_any_worker,
+    check_consumer_steps,
     check_own_worker,
     consumer_extensions,
     is_batched,
@@ -49,10 +50,12 @@ class CeleryLibrary:
     `Library` in `_jobs/tasks.py` documents the methods that `Applications` passes on.
     """
 
-    def __init__(self, app: Celery, bridge: Bridge, schedules: bool) -> None:
+    def __init__(self, app: Celery, bridge: Bridge, schedules: bool, queues: frozenset[str] | None) -> None:
         self.app = app
         self.bridge = bridge
         self.has_schedules = schedules
+        self.queues = queues
+        """The queues that are in the database, if the others stay on the broker."""
         self.runs_tasks = False
         """Otherwise another application of the queue does, and this one only sends."""
         self._worker = WorkerInfo(app, default_nodename(None))
@@ -198,7 +201,7 @@ class CeleryLibrary:
         return self._claiming.using(partial(as_ready_worker, self._worker))
 
     def _prepare(self, process: tasks.Process) -> None:
-        check_settings(self.app)
+        check_settings(self.app, keeps_broker=self.queues is not None)
         trace.setup_worker_optimizations(self.app, self._worker.hostname)
         if process.kind != "test":
             self._worker.concurrency = process.concurrency
@@ -213,6 +216,7 @@ class CeleryLibrary:
 
     def _as_own_worker(self, process: tasks.Process) -> AbstractContextManager[None]:
         app = self.app
+        check_consumer_steps(app, keeps_broker=self.queues is not None)
         check_any_worker(app, has_schedules=self.has_schedules, wants_events=app.conf.worker_send_task_events)
         check_own_worker(app, process, pool=self.pool, forks=self._forks)
         for problem in consumer_extensions(app):

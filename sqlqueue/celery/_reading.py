@@ -16,10 +16,9 @@ from .._consumer.lanes import find_lanes, in_lane
 from .._database import DATABASE_ERRORS, by_ready_index, first_line, now
 from .._database.schema import FAR, Tables
 from .._driver.states import lease_end, leased_by
-from .._queue import parts_of
-from .._tasks.bridge import Bridge
+from .._queue import Queue, parts_of
 
-__all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
+__all__ = ["Unreachable", "count_due", "each_shard", "held_jobs", "read_shards"]
 
 T = TypeVar("T")
 
@@ -30,7 +29,11 @@ class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
     """
 
 
-def read_shards(bridge: Bridge, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:
+def each_shard(queue: Queue) -> list[Queue]:
+    return [queue.shard(name) for name in queue.shards] or [queue]
+
+
+def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:
     """
     Call `query(connection, tables)` on each shard. Returns the results by the name of the shard.
 
@@ -38,7 +41,7 @@ def read_shards(bridge: Bridge, query: Callable[..., T], *, needs_all: bool) -> 
         needs_all: otherwise one is enough, so that a probe does not restart all workers because one shard is down.
     """
     results = {}
-    shards = bridge.each_shard()
+    shards = each_shard(queue)
     for shard in shards:
         database = parts_of(shard).database
         try:

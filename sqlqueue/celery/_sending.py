@@ -7,10 +7,8 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any
 
 import kombu
@@ -19,7 +17,6 @@ from celery.backends.base import DisabledBackend
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu import serialization
 from kombu.common import Broadcast
-from kombu.transport.virtual.exchange import TopicExchange
 from kombu.utils import json as kombu_json
 
 from celery import Celery, signals
@@ -31,9 +28,9 @@ from .._tasks.runs import current_task
 from .._tasks.text import not_json, parse
 from .._telemetry.logs import log, warn
 from ..errors import ArgumentError, NotConfigured, OptionError
-from ._control import check_settings, revocation_keys
+from ._control import revocation_keys
 from ._library import CeleryLibrary
-from ._send_guard import send_guarded
+from ._routing import bound_queues
 from ._transport import connection
 
 __all__ = ["Producer"]
@@ -67,19 +64,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         self._app = app
         self._library = library
         self._first_priority = first_priority
-        self._is_guarding = False
         self._warned: set[str] = set()
-
-    def acquire(self, producer: object = None) -> AbstractContextManager[Producer]:
-        """
-        Every send asks for its producer here, also if it was given one.
-        """
-        check_settings(self._app)
-        if not self._is_guarding:  # not earlier: Celery reads its settings when it makes this function
-            amqp = self._app.amqp
-            amqp.send_task_message = partial(send_guarded, amqp.send_task_message)
-            self._is_guarding = True
-        return nullcontext(self)
 
     def publish(
         self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any
@@ -194,10 +179,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         """
         if not exchange:
             return [key]
-        found = []
-        for queue in self._app.amqp.queues.values():
-            if any(_binds(binding, exchange, key) for binding in queue.bindings or [queue]):
-                found.append(queue)
+        found = bound_queues(self._app, exchange, key)
         if any(isinstance(queue, Broadcast) for queue in found):
             raise NotConfigured(
                 "a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each"
@@ -220,11 +202,3 @@ def _patience(policy: Mapping[str, Any] | None) -> float:
     first, step, longest = (policy.get(f"interval_{name}", 1) for name in ("start", "step", "max"))
     retries = min(policy["max_retries"], MAX_COUNTED_RETRIES)
     return float(sum(min(first + number * step, longest) for number in range(retries)))
-
-
-def _binds(binding: Any, exchange: str, key: str) -> bool:
-    if binding.exchange is None or binding.exchange.name != exchange:
-        return False
-    if binding.exchange.type == "topic":
-        return re.match(TopicExchange(None).key_to_pattern(binding.routing_key), key) is not None
-    return bool(binding.exchange.type == "fanout" or binding.routing_key == key)

@@ -7,24 +7,28 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
+import click
 import kombu
 import sqlalchemy as sa
 from kombu.transport import TRANSPORT_ALIASES, base
 
+from celery import current_app
+
 from .._admin.worker_descriptions import healthy_workers
-from .._database.dialects.urls import broker_label, read_url
-from .._queue import parts_of
-from .._tasks.bridge import Bridge
+from .._database.dialects.urls import BROKER_SCHEME, broker_label, consumer_url, read_url
+from .._queue import Queue, parts_of
 from .._version import __version__
 from ..errors import NotConfigured
 from ._events import NO_EVENTS
-from ._reading import Unreachable, count_due, read_shards
+from ._reading import Unreachable, count_due, each_shard, read_shards
+from ._settings import queue_for
 
-__all__ = ["Transport", "connection"]
+__all__ = ["Transport", "connection", "is_database", "label_of", "purge"]
 
 NAME = "sqlqueue"
 NO_BROKER = (
-    "this application has no broker, so its channels have no {}. Send tasks through the application, "
+    "this application has no broker, so its channels have no {}. Send tasks through an application "
+    "that is attached, by attach(app, queue) or by CELERY_LOADER=sqlqueue.celery.loader:Loader, "
     f"and run them with «celery worker» or «sqlqueue work»; {NO_EVENTS}"
 )
 
@@ -46,21 +50,27 @@ class Unsupported(NotConfigured, AttributeError):
 class Channel(base.StdChannel):  # type: ignore[misc]  # Kombu has no types
     channel_id = 1
 
-    def __init__(self, transport: Transport, bridge: Bridge) -> None:
+    def __init__(self, transport: Transport, queue: Queue) -> None:
         self.connection = transport
-        self._bridge = bridge
+        self._queue = queue
 
-    def queue_declare(self, queue: str = "", passive: bool = False, *flags: object, **options: object) -> QueueCounts:
-        if not passive:
-            raise NotConfigured(NO_BROKER.format("queue_declare without passive=True"))
-        due = read_shards(self._bridge, partial(count_due, queue=queue), needs_all=True)
-        by_shard = read_shards(self._bridge, healthy_workers, needs_all=True)
+    def queue_declare(self, queue: str = "", *flags: object, **options: object) -> QueueCounts:
+        """
+        Count a queue. It needs no declaration, but `SimpleQueue` makes one before it counts.
+        """
+        due = read_shards(self._queue, partial(count_due, queue=queue), needs_all=True)
+        by_shard = read_shards(self._queue, healthy_workers, needs_all=True)
         workers = [worker.info for found in by_shard.values() for worker in found]
         consumers = {worker.name for worker in workers if not worker.queues or queue in worker.queues}
         return QueueCounts(queue, sum(due.values()), len(consumers))
 
     def queue_purge(self, queue: str = "", **options: object) -> int:
-        return sum(shard.clear(queue) for shard in self._bridge.each_shard())
+        return purge(self._queue, queue)
+
+    def exchange_declare(self, *arguments: object, **options: object) -> None:
+        return  # sends are routed by the application's settings
+
+    queue_bind = exchange_declare
 
     def close(self) -> None:
         return
@@ -75,26 +85,25 @@ class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
     connection_errors = (Unreachable,)
 
     @property
-    def _bridge(self) -> Bridge:
-        bridge: Bridge | None = self.client.transport_options.get("bridge")
-        if bridge is None:
-            raise NotConfigured(
-                "sqlqueue is no broker for Kombu: use app.connection() of an application that is attached, "
-                "by attach(app, queue) or by CELERY_LOADER=sqlqueue.celery.loader:Loader"
-            )
-        return bridge
+    def _queue(self) -> Queue:
+        queue: Queue | None = self.client.transport_options.get("queue")
+        if queue is not None:
+            return queue
+        if not self.client.uri_prefix:
+            raise NotConfigured("this connection names no database: use app.connection() of an attached application")
+        return queue_for(current_app, self.client.hostname)
 
     def establish_connection(self) -> object:
-        database = parts_of(self._bridge.each_shard()[0]).database
+        database = parts_of(each_shard(self._queue)[0]).database
         if database.is_configured and database.in_memory_engine is None:  # unit tests may have nothing to connect to
-            read_shards(self._bridge, lambda connection, tables: connection.scalar(sa.select(1)), needs_all=False)
+            read_shards(self._queue, lambda connection, tables: connection.scalar(sa.select(1)), needs_all=False)
         return self
 
     def close_connection(self, connection: object) -> None:
         return
 
     def create_channel(self, connection: object) -> Channel:
-        return Channel(self, self._bridge)
+        return Channel(self, self._queue)
 
     def driver_version(self) -> str:
         return __version__
@@ -102,9 +111,7 @@ class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
     def as_uri(self, uri: str, *arguments: object, **options: object) -> str:
         if self.client.uri_prefix:
             return broker_label(read_url(uri))
-        shards = self._bridge.each_shard() if self.client.transport_options.get("bridge") else []
-        sources = [parts_of(shard).database.source for shard in shards]
-        return ";".join(broker_label(source) for source in sources if source is not None) or f"{NAME}://"
+        return label_of(self.client.transport_options.get("queue"))
 
 
 class Connection(kombu.Connection):  # type: ignore[misc]  # Kombu has no types
@@ -121,6 +128,41 @@ class Connection(kombu.Connection):  # type: ignore[misc]  # Kombu has no types
         return super().ensure_connection(*arguments, **options)
 
 
-def connection(*broker: object, bridge: Bridge | None = None, **settings: object) -> kombu.Connection:
+def connection(queue: Queue | None = None) -> kombu.Connection:
     # Kombu's pools tell connections apart by their options, and copy those.
-    return Connection(transport=NAME, transport_options={"bridge": bridge})
+    return Connection(transport=NAME, transport_options={"queue": queue})
+
+
+def is_database(given: kombu.Connection) -> bool:
+    return bool(given.transport_cls == NAME)
+
+
+def label_of(queue: Queue | None) -> str:
+    sources = [parts_of(shard).database.source for shard in ([] if queue is None else each_shard(queue))]
+    return ";".join(broker_label(source) for source in sources if source is not None) or f"{NAME}://"
+
+
+def purge(queue: Queue, name: str) -> int:
+    """
+    Delete a queue's waiting jobs, unless the command line means another broker.
+    """
+    url = _broker_of_command()
+    if url and not (url.startswith(BROKER_SCHEME) and broker_label(consumer_url(url)) == label_of(queue)):
+        raise click.UsageError(
+            "this application is attached to sqlqueue, so purge would delete the tasks in its database, and not "
+            "those in the broker that you have named. To purge the database, leave out -b. "
+            "To purge the broker, leave out -A, unset CELERY_LOADER, and name the queues with -Q"
+        )
+    return sum(shard.clear(name) for shard in each_shard(queue))
+
+
+def _broker_of_command() -> str | None:
+    """
+    The value of `celery -b`. The start script of a worker may still name the old broker, and mean its own queues.
+    """
+    context = click.get_current_context(silent=True)
+    root = context and context.find_root()
+    if root is None or root.command.name != "celery" or root.invoked_subcommand == "worker":
+        return None
+    is_typed = root.get_parameter_source("broker") is click.core.ParameterSource.COMMANDLINE
+    return str(root.params["broker"]) if is_typed else None

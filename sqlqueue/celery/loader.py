@@ -7,10 +7,7 @@ change, and the program may call `attach` itself.
 
 from __future__ import annotations
 
-import os
 import threading
-from collections.abc import Callable
-from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from celery.app.amqp import AMQP
@@ -20,9 +17,9 @@ from celery.loaders import default
 from celery import Celery
 
 from .._database.dialects.urls import BROKER_SCHEME, consumer_url
-from .._queue import Queue
 from ..errors import NotConfigured
-from . import ATTACHED, attach
+from . import ATTACHED, _control, attach
+from ._settings import moved_queues, queue_for, read_setting
 
 if TYPE_CHECKING:  # Celery has no types, and a public class needs a known base
 
@@ -37,16 +34,17 @@ else:
 
 __all__ = ["Loader"]
 
-_queues: dict[object, Queue] = {}
 _attaching = threading.RLock()
 
 
 class Loader(AppLoader):
     """
-    Attaches each application whose broker URL is a database URL with `sqlqueue+` in front. Others are left alone.
+    Attaches each application that has the setting `sqlqueue_url`, or whose broker URL is a database URL with
+    `sqlqueue+` in front. Others are left alone.
 
-    The settings `sqlqueue_prefix` and `sqlqueue_schema` are passed to `Queue`, and `sqlqueue_first_priority` to
-    `attach`. Environment variables such as `CELERY_SQLQUEUE_PREFIX` override them.
+    The settings `sqlqueue_prefix`, `sqlqueue_schema`, `sqlqueue_max_payload` and `sqlqueue_keep_failed` are passed to
+    `Queue`, and `sqlqueue_queues` and `sqlqueue_first_priority` to `attach`. Environment variables such as
+    `CELERY_SQLQUEUE_PREFIX` override them.
 
     Example:
         ```sh
@@ -75,26 +73,31 @@ def _attach_by_url(app: Celery) -> bool:
         return True
     if not isinstance(app.loader, Loader):
         return False
-    urls = {str(app.conf.broker_read_url), str(app.conf.broker_write_url)}
-    if not any(url.startswith(BROKER_SCHEME) for url in urls):
+    url = _database_url(app)
+    queues = moved_queues(app)
+    if url is None:
+        if queues:
+            raise NotConfigured("CELERY_SQLQUEUE_QUEUES needs CELERY_SQLQUEUE_URL, the URL of the database")
         return False
-    if len(urls) > 1:
-        raise NotConfigured("on sqlqueue, broker_read_url and broker_write_url cannot differ: set only broker_url")
-    url = consumer_url(urls.pop())
-    names = {option: value for option in ("prefix", "schema") if (value := _setting(app, option)) is not None}
-    first_priority = _setting(app, "first_priority")
-    key = (url, *names.items())
+    queue = queue_for(app, url)
+    first_priority = read_setting(app, "first_priority")
     with _attaching:
-        if key not in _queues:
-            _queues[key] = Queue(url, **names)
         if not hasattr(app, ATTACHED):
-            attach(app, _queues[key], first_priority=first_priority)
+            attach(app, queue, queues=queues, first_priority=first_priority)
     return True
 
 
-def _setting(app: Celery, option: str) -> Any:
-    name = f"sqlqueue_{option}"
-    return os.environ.get(f"CELERY_{name.upper()}") or app.conf.get(name, app.conf.get(name.upper()))
+def _database_url(app: Celery) -> object:
+    named = read_setting(app, "url") or None
+    urls = {str(app.conf.broker_read_url), str(app.conf.broker_write_url)}
+    if not any(url.startswith(BROKER_SCHEME) for url in urls):
+        return named
+    if len(urls) > 1:
+        raise NotConfigured("on sqlqueue, broker_read_url and broker_write_url cannot differ: set only broker_url")
+    url = urls.pop()
+    if named is not None and consumer_url(named) != consumer_url(url):
+        raise NotConfigured("CELERY_SQLQUEUE_URL and the broker URL name different databases: set only one of them")
+    return url
 
 
 class _AttachOnUse:
@@ -103,29 +106,30 @@ class _AttachOnUse:
 
     It has to be on the class. Celery creates the loader when it first reads a setting, which may be halfway through
     making `app.control`, too late to replace that object.
-
-    Args:
-        replacement: gets what an attached application has in place of the attribute.
     """
 
-    def __init__(self, original: Any, replacement: Callable[[Celery], object]) -> None:
-        self._original = original
-        self._replacement = replacement
+    def __init__(self, owner: type, name: str) -> None:
+        self._original = getattr(owner, name)
+        self._name = name
 
     def __get__(self, instance: Any, owner: type | None = None) -> Any:
-        if instance is not None:
+        # Our own controls get here through super().
+        if instance is not None and not isinstance(instance, _control.Control | _control.TwoSidedControl):
             app = instance if isinstance(instance, Celery) else instance.app
             if _attach_by_url(app):
-                return self._replacement(app)
+                if isinstance(instance, Control):
+                    return getattr(app.control, self._name)
+                if self._name in vars(instance):
+                    return vars(instance)[self._name]
         bind = getattr(self._original, "__get__", None)
         return self._original if bind is None else bind(instance, owner)
 
 
 def _wrap_celery() -> None:
-    Celery.producer_or_acquire = _AttachOnUse(Celery.producer_or_acquire, attrgetter("producer_or_acquire"))
-    AMQP.Connection = _AttachOnUse(AMQP.Connection, attrgetter("amqp.Connection"))
+    Celery.producer_or_acquire = _AttachOnUse(Celery, "producer_or_acquire")
+    AMQP.Connection = _AttachOnUse(AMQP, "Connection")
     for name in ("broadcast", "discard_all", "purge", "revoke_by_stamped_headers"):
-        setattr(Control, name, _AttachOnUse(getattr(Control, name), attrgetter(f"control.{name}")))
+        setattr(Control, name, _AttachOnUse(Control, name))
 
 
 _wrap_celery()

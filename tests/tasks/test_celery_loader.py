@@ -15,10 +15,12 @@ import kombu
 import pytest
 from celery import Celery
 
-from sqlqueue import NotConfigured, Queue, RegistrationError
+from sqlqueue import ArgumentError, NotConfigured, OptionError, Queue, RegistrationError
 from sqlqueue.celery import attach, queue_of
+from sqlqueue.testing import Clock
 from tests.support.cli import done
 from tests.support.cli_process import environment
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.any_database
@@ -38,7 +40,7 @@ def add(a, b):
 @pytest.fixture
 def url(queue, database, monkeypatch):
     monkeypatch.setenv("CELERY_LOADER", "sqlqueue.celery.loader:Loader")
-    monkeypatch.setattr("sqlqueue.celery.loader._queues", queues := {})
+    monkeypatch.setattr("sqlqueue.celery._settings._queues", queues := {})
     yield f"sqlqueue+{database.url}"
     for made in queues.values():
         made.close()
@@ -107,7 +109,7 @@ def test_another_broker_is_left_alone_until_the_url_changes(url, queue):
 
 
 def test_another_loader_is_left_alone(url):
-    with pytest.raises(NotConfigured, match="no broker"):
+    with pytest.raises(NotConfigured, match="CELERY_LOADER"):
         new_app(broker=url, loader="app").send_task("any")
 
 
@@ -149,9 +151,89 @@ def test_the_report_hides_the_password(url):
     assert "secret" not in report
 
 
-def test_kombu_alone_does_not_pretend_to_connect(url):
-    with pytest.raises(NotConfigured, match=r"app\.connection"):
-        kombu.Connection(url).connect()
+@pytest.mark.every_database
+def test_kombu_alone_counts_a_queue_but_carries_no_message(url):
+    app = new_app(broker=url)
+    for name in ("mail", "mail", "other"):
+        app.send_task("any", queue=name)
+    with kombu.Connection(url) as connection, connection.SimpleQueue("mail") as mail:
+        assert mail.qsize() == 2
+        with pytest.raises(NotConfigured, match="no broker"):
+            mail.put({})
+        with pytest.raises(NotConfigured, match="no broker"):
+            mail.get_nowait()
+
+
+@pytest.mark.parametrize(("names", "moved"), [("mail", ["mail"]), (" mail, pdf ,", ["mail", "pdf"]), ("", []), (None, ["mail", "pdf"])])
+def test_variables_move_some_queues_and_leave_the_brokers_url(url, queue, database, monkeypatch, *, names, moved):
+    monkeypatch.setenv("CELERY_SQLQUEUE_URL", database.url)
+    if names is not None:
+        monkeypatch.setenv("CELERY_SQLQUEUE_QUEUES", names)
+    app = new_app(broker="memory://")
+    control = app.control  # from before the application is attached
+    for name in ("mail", "pdf"):
+        app.send_task("any", queue=name)
+    assert sorted(job.queue for job in queue.find()) == moved
+    assert control.ping(timeout=0.01) == []
+    with kombu.Connection("memory://") as connection:
+        assert control.purge(connection) == 2 - len(moved)
+
+
+@pytest.mark.parametrize(
+    ("settings", "problem"),
+    [
+        ({"broker_url": "memory://", "sqlqueue_queues": ["mail"]}, "needs CELERY_SQLQUEUE_URL"),
+        ({"sqlqueue_queues": ["mail"]}, "has to name the broker of the others"),
+        ({"sqlqueue_url": "sqlite:///other.db"}, "different databases"),
+        ({"sqlqueue_max_payload": "large"}, "CELERY_SQLQUEUE_MAX_PAYLOAD must be a size"),
+        ({"sqlqueue_keep_failed": "long"}, "CELERY_SQLQUEUE_KEEP_FAILED must be"),
+    ],
+)
+def test_settings_that_cannot_work_are_refused(url, settings, problem):
+    app = new_app()
+    app.conf.update({"broker_url": url, **settings})
+    with pytest.raises((NotConfigured, OptionError), match=problem):
+        app.send_task("any")
+
+
+def test_the_error_for_a_large_message_names_the_variable_that_admits_it(url, queue, monkeypatch):
+    large = ["x" * 1_200_000]
+    with pytest.raises(ArgumentError, match="more than CELERY_SQLQUEUE_MAX_PAYLOAD=1048576"):
+        new_app(broker=url).send_task("any", large)
+    monkeypatch.setenv("CELERY_SQLQUEUE_MAX_PAYLOAD", "2M")
+    new_app(broker=url).send_task("any", large)
+    assert len(queue.find()) == 1
+
+
+def test_a_variable_lets_workers_delete_old_failed_tasks(url, queue, make_app, monkeypatch):
+    monkeypatch.setenv("CELERY_SQLQUEUE_KEEP_FAILED", "7d")
+    app = make_app(broker_url=url)
+    app.task(name="fail")(lambda: 1 / 0).delay()
+    queue_of(app).drain()
+    for days, left in ((6, 1), (2, 0)):
+        Clock(queue).advance(days=days)
+        with SteppedWorker(queue_of(app)) as worker:
+            worker.maintain(61)
+        assert len(queue.failed.list()) == left
+
+
+@pytest.mark.integration
+def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, database, tmp_path, monkeypatch):
+    def purge(*flags):
+        command = [sys.executable, "-m", "celery", "-A", "shop", *flags, "purge", "-f"]
+        return subprocess.run(command, cwd=tmp_path, env=environment(), text=True, capture_output=True, timeout=PATIENCE, check=False)
+
+    (tmp_path / "shop.py").write_text(SHOP)
+    monkeypatch.setenv("CELERY_SQLQUEUE_URL", database.url)
+    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+    app = new_app()
+    app.send_task("any")
+    refused = purge("-b", "memory://")
+    assert (refused.returncode, len(queue.find())) == (2, 1)
+    assert "leave out -b" in refused.stderr
+    assert "Purged 1 " in purge("-b", url).stdout
+    app.send_task("any")
+    assert "Purged 1 " in purge().stdout
 
 
 def test_without_an_application_celeryconfig_is_still_read(url, tmp_path):

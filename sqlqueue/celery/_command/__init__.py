@@ -15,10 +15,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from ..._telemetry.logs import log
 from ...cli.hosted import set_up_loggers
 from ...errors import NotConfigured
-from .._control import check_settings
-from .._differences import check_any_worker, consumer_extensions
+from .._differences import check_any_worker, check_consumer_steps, consumer_extensions
 from .._library import CeleryLibrary
 from .._logs import log_like_celerys_worker
 from .consumer import Consumer
@@ -35,11 +35,14 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     if hasattr(controller, "setup_logging"):  # the worker of a test leaves logging alone
         log_like_celerys_worker()  # first, as it decides which level our loggers inherit
         set_up_loggers()
-    check_settings(library.app)
+    keeps_broker = library.queues is not None
+    check_consumer_steps(library.app, keeps_broker=keeps_broker)
     check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
-    if problems := list(consumer_extensions(library.app)):
-        raise NotConfigured("; ".join(problems))
-    check_flags(controller, has_schedules=library.has_schedules)
+    if problems := "; ".join(consumer_extensions(library.app)):
+        if not keeps_broker:
+            raise NotConfigured(problems)
+        log.warning("this applies to the queues in the database: %s", problems)
+    check_flags(controller, has_schedules=library.has_schedules, keeps_broker=keeps_broker)
     setup = read_setup(controller)
     consumer = Consumer(controller, library, setup)
     controller.task_events = False

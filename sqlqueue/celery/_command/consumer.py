@@ -78,7 +78,7 @@ class Consumer:
         self._library.set_command(self._setup, self)
         try:
             parts_of(queue).registry.load()
-            self._hosted = make_worker(self.controller, queue, self._setup)
+            self._hosted = make_worker(self.controller, queue, self._setup, self._library.queues)
             parts_of(self._hosted.worker.queue).database.engine  # noqa: B018  # imports the driver for all children
         except Exception as error:
             self._fail(error)

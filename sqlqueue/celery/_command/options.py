@@ -25,10 +25,10 @@ POOLS = ("prefork", "solo", "thread", "gevent")
 MAX_CONCURRENCY = 1000
 
 
-def check_flags(controller: Any, *, has_schedules: bool) -> None:
+def check_flags(controller: Any, *, has_schedules: bool, keeps_broker: bool) -> None:
     if controller.options.get("beat") and has_schedules:
         raise NotConfigured("with schedules=True the workers fire beat_schedule, so -B would send each task twice")
-    if controller.app.conf.worker_direct:
+    if controller.app.conf.worker_direct and not keeps_broker:
         raise NotConfigured(
             "worker_direct makes queue names with @, which are not valid: give each worker a queue with -Q"
         )
@@ -47,7 +47,7 @@ def read_setup(controller: Any) -> CommandSetup:
     return CommandSetup(controller.hostname, pool, controller.time_limit, controller.soft_time_limit, forks)
 
 
-def make_worker(controller: Any, queue: Queue, setup: CommandSetup) -> HostedWorker:
+def make_worker(controller: Any, queue: Queue, setup: CommandSetup, moved: frozenset[str] | None) -> HostedWorker:
     options: dict[str, Any] = {"concurrency": 1 if setup.pool == "solo" else _concurrency(controller)}
     if kibibytes := controller.max_memory_per_child:
         options["max_child_memory"] = math.ceil(int(kibibytes) / 1024)
@@ -55,7 +55,8 @@ def make_worker(controller: Any, queue: Queue, setup: CommandSetup) -> HostedWor
         options["wait_for_database"] = 0
     if not setup.forks:
         options["queue_factory"] = queue_factory(controller.app)
-    hosted = HostedWorker(queue, _queues(controller, queue), node=setup.hostname, **options)
+    names = _queues(controller, queue) if moved is None else _moved_queues(controller, moved)
+    hosted = HostedWorker(queue, names, node=setup.hostname, **options)
     if setup.pool == "solo" and (hosted.worker.shutdown_timeout is not None or hosted.worker.exit_on_stuck):
         raise NotConfigured(
             "--shutdown-timeout and --exit-on-stuck cannot end a task of the pool solo: use -c 1 instead"
@@ -84,4 +85,17 @@ def _queues(controller: Any, queue: Queue) -> list[str]:
     if not flags.get("queues"):
         left_out = {*names, *str_to_list(flags.get("exclude_queues") or [])}
         names += [name for name in native_queues(queue) if name not in left_out]
+    return names
+
+
+def _moved_queues(controller: Any, moved: frozenset[str]) -> list[str]:
+    """
+    The queues of `-Q`. A signal or `worker_direct` may have added some that are on the broker.
+    """
+    selected = controller.app.amqp.queues.consume_from
+    names = [name for name in selected if name in moved]
+    if not names:  # which would stand for all
+        raise NotConfigured("this worker has no queue left that is in the database: check -Q and -X")
+    if others := sorted(set(selected) - moved):
+        log.warning("a worker serves one side, so this one leaves out the broker's queues %s", ", ".join(others))
     return names

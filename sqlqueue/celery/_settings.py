@@ -1,0 +1,57 @@
+"""
+The settings by which an application is attached without code, and the queues that they stand for.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from celery import Celery
+
+from .._database.dialects.urls import consumer_url
+from .._jobs.parsing import parse_duration, parse_size
+from .._queue import Queue, parts_of
+
+__all__ = ["moved_queues", "queue_for", "read_setting"]
+
+QUEUE_OPTIONS = ("prefix", "schema", "max_payload", "keep_failed")
+PARSERS: Mapping[str, Callable[[str, str], object]] = {"max_payload": parse_size, "keep_failed": parse_duration}
+
+_queues: dict[object, Queue] = {}
+
+
+def read_setting(app: Celery, option: str) -> Any:
+    """
+    The variable `CELERY_SQLQUEUE_<OPTION>` unless it is empty, or else the setting `sqlqueue_<option>`.
+    """
+    name = f"sqlqueue_{option}"
+    value = os.environ.get(_variable(option)) or app.conf.get(name, app.conf.get(name.upper()))
+    return PARSERS[option](value, _variable(option)) if option in PARSERS and isinstance(value, str) else value
+
+
+def moved_queues(app: Celery) -> Any:
+    """
+    The argument `queues` of `attach`. An empty variable means none, and must not be taken for all.
+    """
+    value = os.environ.get(_variable("queues"), read_setting(app, "queues"))
+    return value.replace(",", " ").split() if isinstance(value, str) else value
+
+
+def queue_for(app: Celery, url: Any) -> Queue:
+    """
+    The queue in this database with the application's settings. Applications with the same ones share it.
+    """
+    options = {option: value for option in QUEUE_OPTIONS if (value := read_setting(app, option)) is not None}
+    database = consumer_url(url)
+    key = (database, *options.items())
+    if key not in _queues:
+        queue = Queue(database, **options)
+        parts_of(queue).pusher.limit_name = _variable("max_payload")
+        _queues.setdefault(key, queue)  # another thread may have been faster
+    return _queues[key]
+
+
+def _variable(option: str) -> str:
+    return f"CELERY_SQLQUEUE_{option.upper()}"
