@@ -46,7 +46,7 @@ class Interruptions:
         kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
         if soft_limit:
             takes_signals = kind is ThreadWatch and threading.current_thread() is threading.main_thread()
-            soft_kind = _SignalWatch if takes_signals else kind
+            soft_kind = _SignalWatch if takes_signals and hasattr(signal, "SIGUSR1") else kind  # not on Windows
             soft = soft_kind(self._timeouts, soft_limit, run.delivery, SoftTimeLimitExceeded)
             soft.stuck_at = math.inf  # a task may catch it and go on
             _soft_limit.set(_SoftLimit(soft, run))
