@@ -10,9 +10,6 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Literal
 
-import kombu
-from kombu.serialization import prepare_accept_content
-
 from celery import Celery
 
 from .._jobs.options import check_queue_name
@@ -29,7 +26,7 @@ from ._sides import Sides
 
 __all__ = ["attach", "queue_of", "take_over"]
 
-ATTACHED = "_sqlqueue_producer"
+ATTACHED = "_sqlqueue_library"
 QUEUE = "_sqlqueue_queue"
 
 
@@ -78,6 +75,7 @@ def attach(
     moved = None if queues is None else _checked_queues(queues, has_schedules=schedules)
     applications = Applications.of(queue)
     library = applications.add(app, schedules, default_shard, moved)
+    library.first_priority = first_priority
     producer = Producer(app, library, first_priority)
     sides = Sides(app, queue, producer, moved)
     app.producer_or_acquire = sides.acquire
@@ -88,7 +86,7 @@ def attach(
     _forget_broker(app)
     app.steps["worker"].add(bootstep_for(applications, library))
     setattr(app, QUEUE, queue)
-    setattr(app, ATTACHED, producer)  # last, because the loader reads it without a lock
+    setattr(app, ATTACHED, library)  # last, because the loader reads it without a lock
 
 
 def _checked_queues(queues: object, *, has_schedules: bool) -> frozenset[str]:
@@ -142,36 +140,26 @@ def take_over(app: Celery, broker_url: URLText, *queues: str) -> int:
     """
     Move the waiting messages from the old broker to the queue that the application is attached to.
 
-    Stop Celery's workers first.
+    Stop Celery's workers first. What is left on the broker, and what cannot be seen there, is logged as warnings.
 
     Each is committed before it is acknowledged, so an interruption can repeat one and loses none.
 
     Args:
-        queues: the names of the broker's queues. The default is those in the application's settings.
+        queues: the names of the broker's queues. The default is those given to `attach`, or else those in the
+            application's settings.
 
     Returns:
         How many were moved.
     """
+    from .._tasks.moving import Report
+    from ._moving import open_broker
+
     _require_attached(app)
-    producer = getattr(app, ATTACHED)
-    conf = app.conf
-    moved = 0
-    names = queues or [*app.amqp.queues, *producer.routed_queues()]
-    options = {
-        "transport": conf.broker_transport,
-        "transport_options": conf.broker_transport_options,
-        "ssl": conf.broker_use_ssl,
-    }
-    with kombu.Connection(unwrap_url(broker_url), **options) as old:
-        for name in dict.fromkeys(names):
-            source = app.amqp.queues[name](old.default_channel)
-            source.declare()
-            while (message := source.get(accept=prepare_accept_content(conf.accept_content))) is not None:
-                try:
-                    producer.take_over(message, name)
-                except BaseException:
-                    message.requeue()
-                    raise
-                message.ack()
-                moved += 1
-    return moved
+    library = getattr(app, ATTACHED)
+    if not queues:
+        library.load()
+    report = Report()
+    with open_broker(library, unwrap_url(broker_url)) as broker:
+        broker.take_over(queues, report, held=False, dry_run=False)
+    report.log()
+    return report.moved.total()

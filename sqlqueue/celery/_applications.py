@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery.app.defaults import DEFAULTS
 from celery.local import Proxy
@@ -22,8 +22,11 @@ from .._jobs.tasks import Process
 from .._queue import Queue, parts_of
 from .._tasks.bridge import Bridge
 from .._telemetry.logs import log
-from ..errors import RegistrationError
+from ..errors import OptionError, RegistrationError
 from ._library import CeleryLibrary
+
+if TYPE_CHECKING:
+    from .._tasks.moving import OtherBroker
 
 __all__ = ["Applications"]
 
@@ -113,6 +116,13 @@ class Applications:
 
     def slot(self) -> AbstractContextManager[None]:
         return nullcontext()
+
+    def open_broker(self, url: str, /) -> AbstractContextManager[OtherBroker]:
+        from ._moving import NO_BROKER_URL, open_broker
+
+        if "://" not in url:  # Kombu would take it for the host of a RabbitMQ
+            raise OptionError(NO_BROKER_URL)
+        return open_broker(self._running, url)
 
     def _tell(self, notice: StoredTask) -> None:
         self._running.tell(notice)

@@ -56,6 +56,7 @@ class CeleryLibrary:
         self.has_schedules = schedules
         self.queues = queues
         """The queues that are in the database, if the others stay on the broker."""
+        self.first_priority: str | None = None
         self.runs_tasks = False
         """Otherwise another application of the queue does, and this one only sends."""
         self._worker = WorkerInfo(app, default_nodename(None))

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any
@@ -23,17 +23,18 @@ from celery import Celery, signals
 
 from .._arguments.task_payloads import StoredTask
 from .._database.dialects.urls import BROKER_SCHEME
+from .._jobs.job import BoundJob
 from .._tasks.bridge import SEND_OPTIONS, clamped
-from .._tasks.runs import current_task
+from .._tasks.runs import TaskRun, current_task
 from .._tasks.text import not_json, parse
 from .._telemetry.logs import log, warn
-from ..errors import ArgumentError, NotConfigured, OptionError
+from ..errors import NotConfigured, OptionError
 from ._control import revocation_keys
 from ._library import CeleryLibrary
 from ._routing import bound_queues
 from ._transport import connection
 
-__all__ = ["Producer"]
+__all__ = ["Producer", "first_priority_of"]
 
 MAX_COUNTED_RETRIES = 1000
 FOR_THE_BROKER = (
@@ -83,7 +84,9 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
         form = {"content_type": content_type, "encoding": encoding}
         for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
-            self._write(parse(text, str(serializer)), form, headers, properties, queue, patience=patience)
+            job = self.bind(parse(text, str(serializer)), form, headers, properties, queue, run=current_task())
+            if job is not None:
+                self._library.bridge.send(job, patience)
 
     def _warn_of_sqs_options(self, properties: Mapping[str, Any]) -> None:
         for name, instead in FOR_SQS.items():
@@ -91,27 +94,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 self._warned.add(name)
                 log.warning("%s has no effect without SQS: send the task with %s", name, instead)
 
-    def take_over(self, message: kombu.Message, queue: str) -> None:
-        if "task" not in message.headers:
-            raise ArgumentError(
-                f"the next message in {queue} is not a task in version 2 of Celery's protocol: "
-                "let Celery's worker run it"
-            )
-        properties = {name: message.properties.get(name) for name in ("correlation_id", "reply_to", "priority")}
-        form = {"content_type": message.content_type, "encoding": message.content_encoding}
-        self._write(parse(message.body, message.content_type), form, message.headers, properties, queue)
-
-    def routed_queues(self) -> Iterator[str]:
-        """
-        The queues of the tasks, as far as they do not depend on the arguments.
-        """
-        self._library.load()
-        for name, task in self._app.tasks.items():
-            route = self._app.amqp.router.route({"queue": getattr(task, "queue", None)}, name, (), {}, task)
-            if queue := route.get("queue"):
-                yield queue.name
-
-    def _write(
+    def bind(
         self,
         body: Any,
         form: dict[str, str],
@@ -119,8 +102,11 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         properties: Mapping[str, Any],
         queue: str,
         *,
-        patience: float = 0.0,
-    ) -> None:
+        run: TaskRun | None,
+    ) -> BoundJob | None:
+        """
+        The job for a message, or None if that is a retry of `run`, which takes it.
+        """
         args, kwargs, embed = body
         name = headers["task"]
         bridge = self._library.bridge
@@ -135,7 +121,6 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         metadata = parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
         message = form | {"embed": embed} | metadata
         stored = StoredTask(args, kwargs, message, entry)
-        run = current_task()
 
         given = {option: properties.get(option) for option in SEND_OPTIONS}
         now = datetime.now(UTC)
@@ -152,11 +137,11 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             options["priority"] = clamped(priority * self._direction()) if priority else 0
         if run is not None and run.id == headers["id"] and (headers.get("retries") or 0) > run.retries:
             bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, usual)
-            return
+            return None
         given["deadline"] = expires and max((expires - now).total_seconds(), 0.0)
         if queue != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
             given["queue"] = queue
-        bridge.send(bridge.bind(name, stored, given, usual), patience)
+        return bridge.bind(name, stored, given, usual)
 
     def _instant(self, value: object) -> datetime | None:
         return maybe_make_aware(maybe_iso8601(value), self._app.timezone, naive_as_utc=False) if value else None
@@ -171,7 +156,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 'If you used Redis, call attach(…, first_priority="lowest"), '
                 "or with the loader set CELERY_SQLQUEUE_FIRST_PRIORITY=lowest"
             )
-        return -1 if re.search("^[^:]*(redis|sentinel|valkey)", str(broker), re.IGNORECASE) else 1
+        return -1 if first_priority_of(str(broker)) == "lowest" else 1
 
     def _queues(self, exchange: str, key: str) -> list[str]:
         """
@@ -189,6 +174,10 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}"
             )
         return [queue.name for queue in found]
+
+
+def first_priority_of(broker: str) -> str:
+    return "lowest" if re.search("^[^:]*(redis|sentinel|valkey)", broker, re.IGNORECASE) else "highest"
 
 
 def _patience(policy: Mapping[str, Any] | None) -> float:

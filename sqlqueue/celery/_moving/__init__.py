@@ -1,0 +1,70 @@
+"""
+Celery's side of `take-over` and `hand-back`. Senders and workers do not import it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import kombu
+
+from celery import Celery
+
+from ...errors import NotConfigured, OptionError
+from .._library import CeleryLibrary
+from .._transport import is_database
+from .broker import Broker, as_broker_error
+from .rabbitmq import RabbitMQ
+from .redis import Redis
+
+__all__ = ["NO_BROKER_URL", "open_broker"]
+
+NO_BROKER_URL = "the broker's URL must be one that Celery itself takes, such as redis://… or amqp://…"
+BY_DRIVER: dict[str, type[Broker]] = {"py-amqp": RabbitMQ, "redis": Redis}
+
+
+@contextmanager
+def open_broker(library: CeleryLibrary, url: str) -> Iterator[Broker]:
+    connection = _connection(library.app, url)
+    try:
+        yield _connect(library, connection)
+    finally:
+        with suppress(*connection.connection_errors, *connection.channel_errors):
+            connection.release()
+
+
+def _connect(library: CeleryLibrary, connection: kombu.Connection) -> Broker:
+    try:
+        with as_broker_error(connection):
+            connection.ensure_connection(max_retries=len(connection.alt), interval_start=0)
+            return BY_DRIVER.get(connection.transport.driver_name, Broker)(library, connection)
+    except ValueError:  # Redis's transport reads the URL's path only now
+        raise OptionError(NO_BROKER_URL) from None
+
+
+def _connection(app: Celery, url: str) -> kombu.Connection:
+    """
+    A real connection with the application's settings. `app.connection` may lead to the database.
+    """
+    conf = app.conf
+    options = {
+        "userid": conf.broker_user,
+        "password": conf.broker_password,
+        "virtual_host": conf.broker_vhost,
+        "port": conf.broker_port,
+        "login_method": conf.broker_login_method,
+        "connect_timeout": conf.broker_connection_timeout,
+        "ssl": conf.broker_use_ssl,
+        "transport": conf.broker_transport,
+        "transport_options": {**conf.broker_transport_options, "confirm_publish": True},
+    }
+    try:
+        connection = kombu.Connection(url, **options)
+        if connection.transport and not is_database(connection):
+            return connection
+    except (KeyError, ValueError):
+        pass  # not chained: the error may quote a part of the password
+    except (ImportError, AttributeError) as error:  # some versions of Kombu use None for a missing module
+        raise NotConfigured(f"Kombu cannot load its client for this broker, so install that: {error}") from None
+    raise OptionError(NO_BROKER_URL)

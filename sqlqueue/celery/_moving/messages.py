@@ -1,0 +1,123 @@
+"""
+Converts between a broker's messages and jobs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import Context
+from typing import Any
+
+import kombu
+from kombu.utils import json as kombu_json
+
+from ..._jobs.job import BoundJob
+from ..._tasks.bridge import SEND_OPTIONS, clamped
+from ..._tasks.moving import Unmovable, WaitingTask
+from ..._tasks.text import job_name, parse, unparse
+from ...errors import ArgumentError, OptionError
+from .._library import CeleryLibrary
+from .._sending import Producer, first_priority_of
+
+__all__ = ["MALFORMED", "NOT_TASKS", "RUN_HERE", "Converter"]
+
+MALFORMED = (AttributeError, LookupError, TypeError, ValueError)
+RUN_THERE = "Let a worker that is not attached to sqlqueue run them."
+RUN_HERE = "Let a worker run them from the database."
+NOT_TASKS = ("messages that are not tasks in version 2 of Celery's protocol", RUN_THERE)
+TRAVEL_HEADERS = ("compression", "x-acquired-count", "x-death", "x-delivery-count")
+DEATH_HEADERS = ("x-first-death-", "x-last-death-")
+
+
+class Converter:
+    def __init__(self, library: CeleryLibrary, connection: kombu.Connection) -> None:
+        self._app = library.app
+        self._bridge = library.bridge
+        self._first_priority = library.first_priority or first_priority_of(connection.transport.driver_type)
+        self._producer = Producer(library.app, library, self._first_priority)
+
+    def to_jobs(self, message: kombu.Message, queues: Iterable[str]) -> list[BoundJob]:
+        if message.errors or "task" not in message.headers:
+            raise Unmovable(*NOT_TASKS)
+        try:
+            body = parse(message.body, message.content_type)
+        except MALFORMED:
+            raise Unmovable("tasks that are pickled, or in another format than JSON", RUN_THERE) from None
+        properties = {name: message.properties.get(name) for name in ("correlation_id", "reply_to", "priority")}
+        form = {"content_type": message.content_type, "encoding": message.content_encoding}
+        try:
+            with _refusal_as_unmovable():
+                headers = _task_headers(message.headers)
+                jobs = [self._producer.bind(body, form, headers, properties, queue, run=None) for queue in queues]
+        except MALFORMED:
+            raise Unmovable(*NOT_TASKS) from None
+        return [job for job in jobs if job is not None]
+
+    def commit(self, jobs: Iterable[BoundJob]) -> None:
+        with _refusal_as_unmovable():
+            for job in jobs:
+                Context().run(self._bridge.send, job)  # outside the caller's `joining`, which may still roll back
+
+    def to_message(self, task: WaitingTask) -> dict[str, Any]:
+        """
+        The arguments of Kombu's `publish`, without a route.
+        """
+        try:
+            message = self._stored_message(task) if task.stored.message else self._new_message(task)
+        except MALFORMED:
+            raise Unmovable("tasks that cannot be written in Celery's JSON", RUN_HERE) from None
+        headers = message["headers"]
+        headers["eta"] = task.due_at and task.due_at.isoformat()
+        headers["expires"] = task.deadline and task.deadline.isoformat()
+        if task.has_started_over:
+            headers["retries"] = 0
+        return message | {"priority": self._priority(task, message.get("priority")), "delivery_mode": 2}
+
+    def _stored_message(self, task: WaitingTask) -> dict[str, Any]:
+        stored = task.stored.message or {}
+        headers, properties = kombu_json.loads(unparse([stored["headers"], stored["properties"]]))
+        dropped = (*SEND_OPTIONS, "expiration")  # that counts from the first send, and workers go by the header
+        return {
+            **{name: value for name, value in properties.items() if name not in dropped},
+            "body": unparse([task.stored.args, task.stored.kwargs, stored["embed"]]).encode(),
+            "content_type": stored["content_type"],
+            "content_encoding": stored["encoding"],
+            "headers": _task_headers(headers),
+        }
+
+    def _new_message(self, task: WaitingTask) -> dict[str, Any]:
+        name = next((name for name in self._app.tasks if job_name(name) == task.name), task.name)
+        made = self._app.amqp.as_task_v2(task.id, name, task.stored.args, task.stored.kwargs)
+        form = {"content_type": "application/json", "content_encoding": "utf-8"}
+        return {**made.properties, **form, "body": kombu_json.dumps(made.body).encode(), "headers": made.headers}
+
+    def _priority(self, task: WaitingTask, sent: int | None) -> int | None:
+        """
+        The number that the task was sent with, unless a route or an operator has given its job another priority.
+        """
+        if clamped(sent or 0) == abs(task.priority):
+            return sent
+        return max(-task.priority if self._first_priority == "lowest" else task.priority, 0)
+
+
+def _task_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    Drop what describes an earlier delivery. RabbitMQ discards a message whose `x-death` shows a delay queue twice.
+    """
+    return {
+        name: value
+        for name, value in headers.items()
+        if name not in TRAVEL_HEADERS and not name.startswith(DEATH_HEADERS)
+    }
+
+
+@contextmanager
+def _refusal_as_unmovable() -> Iterator[None]:
+    try:
+        yield
+    except ArgumentError:
+        advice = f"{RUN_THERE} Or raise max_payload (CELERY_SQLQUEUE_MAX_PAYLOAD with the loader), and repeat this."
+        raise Unmovable("tasks that are too large, or whose arguments cannot be stored", advice) from None
+    except OptionError as error:
+        raise Unmovable("tasks with an option that sqlqueue refuses", f"{RUN_THERE} Or fix this: {error}.") from None
