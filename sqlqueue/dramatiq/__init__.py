@@ -7,7 +7,7 @@ It needs the extra `dramatiq`.
 from __future__ import annotations
 
 import time
-from contextlib import closing
+from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -27,7 +27,8 @@ from .._tasks.text import parse
 from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._hooks import DramatiqHooks
-from ._library import DramatiqLibrary, checked_encoder
+from ._library import DramatiqLibrary
+from ._messages import checked_encoder
 
 if TYPE_CHECKING:
     from ._takeover import Takeover
@@ -55,7 +56,7 @@ class SqlQueueBroker(Broker):
     def __init__(
         self, queue: Queue, *, middleware: list[Middleware] | None = None, default_shard: str | None = None
     ) -> None:
-        self._library = DramatiqLibrary(self)
+        self._library = DramatiqLibrary(self, self._prepare_write)
         self._bridge = Bridge(queue, self._library, self._library.tell, default_shard)
         self._takeovers: dict[dramatiq.Worker, Takeover] = {}
         super().__init__(middleware=middleware)
@@ -88,7 +89,8 @@ class SqlQueueBroker(Broker):
             if delay is not None:
                 message = message.copy(options={"eta": current_millis() + delay})
             self.emit_before("enqueue", message, delay)
-            self._write(message, run if run is not None and run.id == message.message_id else None)
+            write = self._prepare_write(message, run if run is not None and run.id == message.message_id else None)
+            write()
         except Exception as error:
             if run is not None and run.has_returned:  # Dramatiq only logs what its middleware raises there
                 run.failed_send = error
@@ -96,7 +98,7 @@ class SqlQueueBroker(Broker):
         self.emit_after("enqueue", message, delay)
         return message
 
-    def _write(self, message: dramatiq.Message[Any], retrying: TaskRun | None) -> None:
+    def _prepare_write(self, message: dramatiq.Message[Any], retrying: TaskRun | None = None) -> Callable[[], None]:
         fields = parse(checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
         options = message.options
         actor = self.actors.get(message.actor_name)
@@ -125,9 +127,8 @@ class SqlQueueBroker(Broker):
         entry = {"id": message.message_id, "links": has_links, "awaited": is_awaited}
         task = StoredTask(fields.pop("args"), fields.pop("kwargs"), {"fields": fields, "max_age": max_age}, entry)
         if retrying is None:
-            self._bridge.send(self._bridge.bind(message.actor_name, task, given, {"queue": queue}))
-        else:
-            self._bridge.resend(retrying, message.actor_name, task, given, {"queue": queue})
+            return partial(self._bridge.send, self._bridge.bind(message.actor_name, task, given, {"queue": queue}))
+        return partial(self._bridge.resend, retrying, message.actor_name, task, given, {"queue": queue})
 
     def _max_age(self, message: dramatiq.Message[Any]) -> Any:
         limit = next((layer for layer in self.middleware if isinstance(layer, AgeLimit)), None)
@@ -195,24 +196,15 @@ class SqlQueueBroker(Broker):
         """
         Move the messages of all declared queues here from the old broker, delayed ones too. Stop its workers first.
 
-        Each is committed before it is acknowledged, so an interruption can repeat one and loses none.
+        Each is committed before it is acknowledged, so an interruption can repeat one and loses none. What is left
+        is logged as warnings. The command `sqlqueue take-over` can also move what a killed worker has held on Redis.
 
         Args:
-            idle: seconds without a message after which a queue counts as empty.
+            idle: seconds without a message after which a queue counts as empty. Redis and RabbitMQ need no wait.
 
         Returns:
             How many were moved.
         """
-        moved = 0
-        for name in sorted(self.queues):
-            old.declare_queue(name)
-            for source in (name, dq_name(name)):
-                with closing(old.consume(source, prefetch=100, timeout=100)) as consumer:
-                    until = time.monotonic() + idle
-                    while time.monotonic() < until:
-                        if (message := next(consumer)) is not None:
-                            self._write(message.copy(), None)
-                            consumer.ack(message)
-                            moved += 1
-                            until = time.monotonic() + idle
-        return moved
+        from ._moving import Application, take_over
+
+        return take_over(Application(self, self._prepare_write), old, idle)

@@ -12,7 +12,7 @@ import dramatiq
 
 from .._arguments.json_codecs import JSON
 from .._tasks.text import parse
-from ._library import checked_encoder
+from ._messages import checked_encoder
 
 __all__ = ["DramatiqHooks"]
 

@@ -4,15 +4,13 @@ Runs messages through Dramatiq, and calls the hooks of its middleware.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from dramatiq.broker import Broker, MessageProxy
-from dramatiq.common import current_millis
 
 import dramatiq
 
@@ -21,21 +19,16 @@ from .._jobs.failure import Reason
 from .._jobs.outcomes import Fail
 from .._jobs.tasks import Process
 from .._tasks.runs import Shared, TaskRun
-from .._tasks.text import not_json, unparse
 from ._differences import report_differences
+from ._messages import restore_message
 
-__all__ = ["DramatiqLibrary", "checked_encoder"]
+if TYPE_CHECKING:
+    from .._tasks.moving import OtherBroker
+
+__all__ = ["DramatiqLibrary"]
 
 # Releases before 2.0 have only the private name.
 WorkerThread: Any = getattr(dramatiq.worker, "WorkerThread", None) or vars(dramatiq.worker)["_WorkerThread"]
-RETRY_OPTIONS = ("retries", "traceback", "requeue_timestamp")
-
-
-def checked_encoder() -> dramatiq.Encoder:
-    encoder = dramatiq.get_encoder()
-    if isinstance(encoder, dramatiq.PickleEncoder):
-        raise not_json("PickleEncoder")
-    return encoder
 
 
 class DramatiqLibrary:
@@ -45,11 +38,12 @@ class DramatiqLibrary:
 
     name = "dramatiq"
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, prepare_write: Callable[[dramatiq.Message[Any]], Callable[[], None]]) -> None:
         self.has_booted = False
         self.stand_in: dramatiq.Worker | None = None
         """What middleware gets as the worker. It is never started."""
         self._broker = broker
+        self._prepare_write = prepare_write
         self._is_shutting_down = False
         self._serving = Shared()
         self._claiming = Shared()
@@ -62,6 +56,11 @@ class DramatiqLibrary:
 
     def describe(self) -> None:
         return
+
+    def open_broker(self, url: str, /) -> AbstractContextManager[OtherBroker]:
+        from ._moving import Application, open_broker
+
+        return open_broker(Application(self._broker, self._prepare_write), url)
 
     def before_fork(self, process: Process, /) -> AbstractContextManager[None]:
         return nullcontext()  # each child boots by itself, because middleware starts threads
@@ -169,14 +168,4 @@ class DramatiqLibrary:
     def _message(self, run: TaskRun, actor: str, task: StoredTask) -> dramatiq.Message[Any]:
         if task.message is None:
             return dramatiq.Message(run.delivery.queue, actor, tuple(task.args), task.kwargs, {}, run.made_up_id())
-        fields = task.message["fields"] | {"args": task.args, "kwargs": task.kwargs}
-        message: dramatiq.Message[Any] = dramatiq.Message(**checked_encoder().decode(unparse(fields).encode()))
-        deadline = run.delivery.deadline
-        if task.message["max_age"] and deadline is not None:  # a retry from the failed table moves the deadline
-            message = replace(message, message_timestamp=round(deadline.timestamp() * 1000 - task.message["max_age"]))
-        elif task.message["max_age"] and not run.is_notice:  # such a retry has dropped a deadline that had passed
-            message = replace(message, message_timestamp=current_millis())
-        if run.has_started_over:
-            for name in RETRY_OPTIONS:
-                message.options.pop(name, None)
-        return message
+        return restore_message(task, run.delivery.deadline, has_started_over=run.has_started_over)

@@ -1,0 +1,44 @@
+"""
+From a stored task to Dramatiq's message.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from dramatiq.common import current_millis
+
+import dramatiq
+
+from .._arguments.task_payloads import StoredTask
+from .._tasks.text import not_json, unparse
+
+__all__ = ["checked_encoder", "restore_message"]
+
+RETRY_OPTIONS = ("retries", "traceback", "requeue_timestamp")
+
+
+def checked_encoder() -> dramatiq.Encoder:
+    encoder = dramatiq.get_encoder()
+    if isinstance(encoder, dramatiq.PickleEncoder):
+        raise not_json("PickleEncoder")
+    return encoder
+
+
+def restore_message(task: StoredTask, deadline: datetime | None, *, has_started_over: bool) -> dramatiq.Message[Any]:
+    """
+    The message of a task that Dramatiq has sent, adjusted to its row.
+    """
+    assert task.message is not None
+    fields = task.message["fields"] | {"args": task.args, "kwargs": task.kwargs}
+    message: dramatiq.Message[Any] = dramatiq.Message(**checked_encoder().decode(unparse(fields).encode()))
+    if task.message["max_age"] and deadline is not None:  # a retry from the failed table moves the deadline
+        message = replace(message, message_timestamp=round(deadline.timestamp() * 1000 - task.message["max_age"]))
+    elif task.message["max_age"] and "ending" not in task.entry:  # such a retry has dropped a deadline that had passed
+        message = replace(message, message_timestamp=current_millis())
+    if has_started_over:
+        for name in RETRY_OPTIONS:
+            message.options.pop(name, None)
+    return message

@@ -1,0 +1,163 @@
+"""
+Dramatiq's messages on RabbitMQ.
+
+No queue is declared here. A URL does not tell its `max_priority`, and a wrong one would lock the workers out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from typing import Any
+
+import pika
+from dramatiq.brokers.rabbitmq import RabbitmqBroker
+from dramatiq.common import dq_name, q_name, xq_name
+from pika import exceptions
+from pika.adapters.utils.connection_workflow import AMQPConnectorException
+
+from ..._tasks.moving import BrokerError, OtherBroker, Report, Unmovable, WaitingTask
+from ...errors import OptionError
+from .application import BAD_URL, LATE, TIMEOUT, Application, mention_dead_letters
+
+__all__ = ["RabbitMQ", "connect"]
+
+NOT_FOUND = 404
+PRECONDITION_FAILED = 406
+PERSISTENT = 2
+MAX_PRIORITY = 255
+CONSUMERS = ("connected workers, which may hold messages", "Stop them, then run this again.")
+REFUSED = (
+    "tasks that RabbitMQ refuses, as for their size or a full queue",
+    "Raise its limit and run this again, or keep a worker on the database until they have run.",
+)
+
+
+@contextmanager
+def connect(application: Application, url: str) -> Iterator[OtherBroker]:
+    try:
+        broker = RabbitmqBroker(url=url.split(";"), middleware=[])
+    except (OSError, SyntaxError, TypeError, ValueError):
+        raise OptionError(BAD_URL) from None
+    for node in broker.parameters:
+        node.heartbeat = node.heartbeat or TIMEOUT
+        node.blocked_connection_timeout = node.blocked_connection_timeout or TIMEOUT
+    with closing(RabbitMQ(application, broker)) as opened:
+        yield opened
+
+
+@contextmanager
+def _reaching() -> Iterator[None]:
+    try:
+        yield
+    except (exceptions.AMQPError, AMQPConnectorException, OSError) as error:
+        raise BrokerError(f"the broker cannot be used: {str(error) or repr(error)}") from None
+
+
+class RabbitMQ:
+    """
+    `OtherBroker` documents the methods.
+    """
+
+    def __init__(self, application: Application, broker: Any) -> None:
+        self._application = application
+        self._exists: dict[str, bool] = {}
+        self._publishing: Any = None
+        with _reaching():
+            self._connection: Any = pika.BlockingConnection(broker.parameters)
+
+    def close(self) -> None:
+        with suppress(exceptions.AMQPError):
+            self._connection.close()
+
+    def prepare(self, task: WaitingTask, /) -> Callable[[], None]:
+        message, body = self._application.encode(task)
+        target = message.queue_name
+        if target not in self._exists:
+            with _reaching():
+                self._exists[target] = self._inspect(target) is not None
+        if not self._exists[target]:
+            raise _missing(target)
+        priority = message.options.get("broker_priority")
+        return partial(self._publish, target, body, priority and max(0, min(priority, MAX_PRIORITY)))
+
+    def _publish(self, target: str, body: bytes, priority: int | None) -> None:
+        properties = pika.BasicProperties(delivery_mode=PERSISTENT, priority=priority)
+        with _reaching():
+            if self._publishing is None or self._publishing.is_closed:
+                self._publishing = self._connection.channel()
+                self._publishing.confirm_delivery()
+            try:
+                self._publishing.basic_publish("", target, body, properties, mandatory=True)
+            except exceptions.UnroutableError:
+                raise _missing(target) from None
+            except exceptions.NackError:
+                raise Unmovable(*REFUSED) from None
+            except exceptions.ChannelClosedByBroker as error:
+                if error.reply_code != PRECONDITION_FAILED:
+                    raise
+                raise Unmovable(*REFUSED) from None
+
+    def take_over(self, queues: Sequence[str], report: Report, *, held: bool, dry_run: bool) -> None:
+        names = self._application.queues(queues)
+        with _reaching():
+            for queue in names:
+                self._take_queue(queue, report, dry_run=dry_run)
+        if dry_run:  # reading would mark them as redelivered
+            report.add_note(
+                "On RabbitMQ, a dry run only counts the messages. It cannot see whether they can be stored."
+            )
+        if not queues:
+            report.add_note(
+                f"This cannot see queues other than the declared ones ({', '.join(names) or 'none'}). "
+                "Find them with «rabbitmqctl list_queues», and give «sqlqueue take-over» their names."
+            )
+
+    def _take_queue(self, queue: str, report: Report, *, dry_run: bool) -> None:
+        states = [state for state in map(self._inspect, (queue, dq_name(queue))) if state is not None]
+        if not states:
+            report.add_note(f"The broker has no queue {queue}.")
+        if dry_run:
+            report.add_moved(queue, sum(state.message_count for state in states))
+        else:
+            channel = self._connection.channel()
+            for state in states:
+                self._take(channel, state.queue, state.message_count, report)
+            states = [channel.queue_declare(state.queue, passive=True).method for state in states]
+            report.add_left(queue, *LATE, sum(state.message_count for state in states))
+            channel.close()  # this returns the messages that were not acknowledged
+        report.add_left(queue, *CONSUMERS, max((state.consumer_count for state in states), default=0))
+        dead = self._inspect(xq_name(queue))
+        mention_dead_letters(report, queue, 0 if dead is None else dead.message_count)
+
+    def _take(self, channel: Any, source: str, count: int, report: Report) -> None:
+        for _ in range(count):
+            delivery, _, body = channel.basic_get(source)
+            if delivery is None:
+                return
+            try:
+                store = self._application.prepare_job(body, report)
+                store()
+            except Unmovable as refusal:
+                report.add_left(q_name(source), refusal.what, refusal.advice)
+            else:
+                channel.basic_ack(delivery.delivery_tag)
+                report.add_moved(q_name(source))
+
+    def _inspect(self, name: str) -> Any:
+        """
+        A queue's numbers of waiting messages and of consumers, or None if it does not exist.
+        """
+        try:
+            with self._connection.channel() as channel:
+                return channel.queue_declare(name, passive=True).method
+        except exceptions.ChannelClosedByBroker as error:
+            if error.reply_code != NOT_FOUND:
+                raise
+            return None
+
+
+def _missing(queue: str) -> Unmovable:
+    advice = "Start Dramatiq's worker on the broker, which declares it, then run this again."
+    return Unmovable(f"tasks for the queue {q_name(queue)}, which the broker does not have", advice)
