@@ -70,7 +70,7 @@ class Controls:
         Move a job that waits or runs to the failed table. Returns False if there is none.
         """
         with _naming_the_lock(id):
-            return self._transition(partial(cancel_job, id=check_id(id)))
+            return self.transition(partial(cancel_job, id=check_id(id)))
 
     def cancel_tree(self, id: int) -> bool:
         """
@@ -78,7 +78,7 @@ class Controls:
         """
 
         def cancel(ids: Sequence[int]) -> Cancelled:
-            return self._transition(partial(cancel_jobs, ids=ids))
+            return self.transition(partial(cancel_jobs, ids=ids))
 
         with _naming_the_lock(id):
             return TreeCancellation(self._database, check_id(id), cancel).run() > 0
@@ -98,11 +98,15 @@ class Controls:
         if last is None:
             last = last_queued_id(self._database)
         while ids := self._database.read(partial(_waiting_ids, tables=tables, queue=queue, above=above, last=last)):
-            deleted += self._transition(partial(clear_jobs, queue=queue, ids=ids))
+            deleted += self.transition(partial(clear_jobs, queue=queue, ids=ids))
             above = ids[-1]
         return deleted
 
-    def _transition(self, change: Callable[[Transition], T]) -> T:
+    def transition(self, change: Callable[[Transition], T]) -> T:
+        """
+        Change jobs in one transaction, which may be retried, and do what follows from that.
+        """
+
         def write(connection: sa.Connection) -> tuple[T, FollowUp]:
             transition = Transition(connection, self._database.tables, self._registry)
             result = change(transition)

@@ -6,7 +6,7 @@ Each payload lists the keys that revoke it, so nobody has to find its row, and i
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import timedelta
 
 import sqlalchemy as sa
@@ -19,7 +19,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
 from .._jobs.stored_keys import shared_key
 
-__all__ = ["REVOKED", "find_revoked", "revocation_key", "revocation_keys", "revoke"]
+__all__ = ["REVOKED", "find_revoked", "keys_in_entry", "revocation_key", "revocation_keys", "revoke", "revoked_among"]
 
 KEPT_FOR = timedelta(days=30)
 REVOKED = Failure(Reason.CANCELLED, None, "it was revoked")
@@ -30,7 +30,11 @@ def revocation_key(text: str) -> str:
 
 
 def revocation_keys(delivery: Delivery) -> Sequence[str]:
-    keys = (open_entry(delivery.payload) or {}).get("revoked_by")
+    return keys_in_entry(open_entry(delivery.payload) or {})
+
+
+def keys_in_entry(entry: Mapping[str, object]) -> Sequence[str]:
+    keys = entry.get("revoked_by")
     if not isinstance(keys, list):
         return ()
     return [key for key in keys if isinstance(key, str) and key.isascii() and key.isprintable()]
@@ -56,7 +60,13 @@ def find_revoked(connection: sa.Connection, tables: Tables, deliveries: Collecti
     """
     The ids of the deliveries that are revoked tasks.
     """
-    keys = {job.id: revocation_keys(job) for job in deliveries}
+    return revoked_among(connection, tables, {job.id: revocation_keys(job) for job in deliveries})
+
+
+def revoked_among(connection: sa.Connection, tables: Tables, keys: Mapping[int, Sequence[str]]) -> set[int]:
+    """
+    The ids of the revoked tasks, given the keys of each.
+    """
     query = _revoked(tables, database_of(connection.dialect))
     groups = in_groups(sorted({key for own in keys.values() for key in own}))
     revoked = {key for group in groups for key in connection.scalars(query, {"ids": group})}

@@ -60,6 +60,8 @@ class Report:
     """Anything here makes the command exit with 1."""
     notes: list[str] = field(default_factory=list)
     """Whole sentences that do not affect the exit code, above all about what cannot be seen."""
+    ended: int = 0
+    """The revoked and expired tasks that `hand-back` has ended instead of moving them."""
 
     def add_moved(self, queue: str, count: int = 1) -> None:
         self.moved[queue] += count

@@ -7,6 +7,7 @@ from __future__ import annotations
 import importlib
 import logging
 import os
+import re
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -43,6 +44,7 @@ __all__ = [
     "main",
     "open_queue",
     "open_whole_queue",
+    "read_url",
     "setting",
     "split_list",
     "started_in",
@@ -54,6 +56,7 @@ __all__ = [
 ]
 
 Decorator: TypeAlias = Callable[[Any], Any]
+Lookup: TypeAlias = Callable[[re.Match[str], str], App]
 
 PREFIX = "sqlqueue_"
 LOADED_APP = "sqlqueue.app"
@@ -190,14 +193,14 @@ def open_queue(
     return queue
 
 
-def open_whole_queue(*, needs_app: bool = False, may_create: bool = False) -> Queue:
+def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, lookup: Lookup = import_app) -> Queue:
     """
     Find the queue that the options name, and make sure that it has a database.
 
     Args:
         may_create: allow a SQLite file that does not exist yet.
     """
-    queue = find_queue(needs_app=needs_app)
+    queue = find_queue(needs_app=needs_app, lookup=lookup)
     if queue.shards:
         return queue
     if (source := parts_of(queue).database.source) is None:
@@ -210,7 +213,7 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False) -> Qu
     return queue
 
 
-def find_queue(*, needs_app: bool = False) -> Queue:
+def find_queue(*, needs_app: bool = False, lookup: Lookup = import_app) -> Queue:
     """
     Find the queue that the options name. Without an application it is a plain one.
     """
@@ -226,7 +229,7 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     app = None if names_tables else setting("app")
     if needs_app and app is None:
         raise WrongUsage("no application: name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)")
-    queue = Queue(prefix=prefix, schema=schema) if app is None else _load(*app)
+    queue = Queue(prefix=prefix, schema=schema) if app is None else _load(*app, lookup)
     url = setting("url")
     if url is not None and _keeps_its_database(queue):
         tell(logging.WARNING, f"{url[1]} is not used, because the given application has a database of its own")
@@ -316,27 +319,35 @@ def configure(queue: Queue, url: str, source: str, *, is_from_project: bool = Fa
     Args:
         is_from_project: its relative paths start at the project's root, and not where the command was typed.
     """
-    if url.startswith("env:"):
-        variable = url.removeprefix("env:")
-        url = os.environ.get(variable, "")
-        if not url:
-            raise WrongUsage(f"{source}: the environment variable {variable} is not set")
-        source = f"{source} ({variable})"
+    variable = f" ({url.removeprefix('env:')})" if url.startswith("env:") else ""
+    url = read_url(url, source)
     start = None if is_from_project else started_in()
     try:
         queue.reconfigure(url if start is None else with_paths_from(start, url))
     except OptionError as error:
-        raise WrongUsage(f"{source}: {str(error).removeprefix('url: ')}") from error
+        raise WrongUsage(f"{source}{variable}: {str(error).removeprefix('url: ')}") from error
 
 
-def _load(spec: str, source: str) -> Queue:
+def read_url(url: str, source: str) -> str:
+    """
+    Replace env:NAME with the value of that environment variable.
+    """
+    if not url.startswith("env:"):
+        return url
+    variable = url.removeprefix("env:")
+    if not os.environ.get(variable):
+        raise WrongUsage(f"{source}: the environment variable {variable} is not set")
+    return os.environ[variable]
+
+
+def _load(spec: str, source: str, lookup: Lookup) -> Queue:
     found = APP.fullmatch(spec)
     if found is None:
         raise WrongUsage(f"{source}: {spec!r} must have the form MODULE or MODULE:NAME, as in shop.jobs:queue")
     add_current_directory()
     setting = f"{source} {spec}"
     with user_code(setting):
-        app = import_app(found, setting)
+        app = lookup(found, setting)
     click.get_current_context().meta[LOADED_APP] = app
     return app.queue
 

@@ -19,7 +19,7 @@ from .._jobs.wording import type_name
 from .._queue import Queue, parts_of
 from .errors import WrongUsage
 
-__all__ = ["APP", "App", "import_app", "import_hint"]
+__all__ = ["APP", "App", "app_of", "import_app", "import_hint", "import_value", "queues_in"]
 
 DOTTED = r"[^\W\d]\w*(\.[^\W\d]\w*)*"
 APP = re.compile(rf"(?!\w+\()(?P<module>{DOTTED})(:(?P<path>{DOTTED}))?(?P<call>\(\))?")
@@ -43,6 +43,10 @@ def import_app(app: re.Match[str], setting: str) -> App:
     Args:
         setting: what errors begin with, as in "--app shop:queue".
     """
+    return app_of(import_value(app, setting), app, setting)
+
+
+def import_value(app: re.Match[str], setting: str) -> object:
     if app["path"]:
         value: Any = import_module(app["module"])
         attributes = app["path"].split(".")
@@ -52,7 +56,10 @@ def import_app(app: re.Match[str], setting: str) -> App:
         if not hasattr(value, name):
             raise WrongUsage(f"{setting}: {_missing(name, value, may_be_module=not app['path'])}")
         value = getattr(value, name)
-    value = value() if app["call"] else value
+    return value() if app["call"] else value
+
+
+def app_of(value: object, app: re.Match[str], setting: str) -> App:
     if not app["path"] and isinstance(value, ModuleType):
         return App(app.string, value, _only_queue(value, setting))
     queue = value if isinstance(value, Queue) else getattr(value, "queue", None)
@@ -79,7 +86,7 @@ def _import_longest(dotted: str, *, is_called: bool) -> tuple[ModuleType, list[s
 
 
 def _only_queue(module: ModuleType, setting: str) -> Queue:
-    queues = _queues_in(module)
+    queues = queues_in(module)
     name = module.__name__
     if not queues:
         advice = f"name an object with a .queue or a function, as in {name}:create()"
@@ -93,7 +100,7 @@ def _only_queue(module: ModuleType, setting: str) -> Queue:
     return whole[0]
 
 
-def _queues_in(module: ModuleType) -> dict[str, Queue]:
+def queues_in(module: ModuleType) -> dict[str, Queue]:
     return {name: value for name, value in vars(module).items() if _is_queue(value)}
 
 
@@ -107,7 +114,7 @@ def _missing(name: str, value: object, *, may_be_module: bool) -> str:
     message = f"the module {value.__name__} has no attribute {name}"
     if may_be_module and hasattr(value, "__path__"):
         message = f"there is no module {value.__name__}.{name}, and {message}"
-    if queues := _queues_in(value):
+    if queues := queues_in(value):
         return f"{message}; its queues are: {', '.join(queues)}"
     return f"{message}; {_origin(value)}"
 

@@ -29,6 +29,7 @@ COMMANDS = {
     "demo": ("web", "Run a demo in a temporary database."),
     "doctor": ("doctor", "Check the setup for problems, and suggest fixes."),
     "failed": ("failed", "List, show, retry and delete failed jobs."),
+    "hand-back": ("moving", "Move the waiting tasks of Celery or Dramatiq from the database to a broker."),
     "health": ("status", "Exit 0 if a worker of this host is alive and can work, for the health check of a container."),
     "install": ("install", "Add the tables to your Alembic project."),
     "jobs": ("jobs", "Find jobs, see what happened to them, cancel them or run them now."),
@@ -46,6 +47,7 @@ COMMANDS = {
     "signal": ("signals", "Send a signal to the job that waits for a key."),
     "signals": ("signals", "List the signals and posted values that no job has taken, the oldest first."),
     "status": ("status", "Count the jobs of each queue, and the failed jobs."),
+    "take-over": ("moving", "Move the waiting tasks of Celery or Dramatiq from a broker to the database."),
     "web": ("web", "Serve the dashboard."),
     "work": ("work", "Run jobs until stopped."),
     "workers": ("status", "Show the running workers and their jobs."),
@@ -62,7 +64,7 @@ class _LazyCommands(UserDict[str, click.Command]):
     def __getitem__(self, name: str) -> click.Command:
         command = super().__getitem__(name)
         if isinstance(command, _Placeholder):
-            command = getattr(import_module(f".{COMMANDS[name][0]}", __package__), name)
+            command = getattr(import_module(f".{COMMANDS[name][0]}", __package__), name.replace("-", "_"))
         return command
 
 

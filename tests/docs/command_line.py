@@ -60,7 +60,8 @@ def exceptions(commands):
     clauses = []
     for flags, names in lacking.items():
         what = "none" if len(flags) == len(COMMON) else f"no {' or '.join(flags)}"
-        clauses.append(f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} {what}")
+        listed = " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+        clauses.append(f"{listed} {'has' if len(names) == 1 else 'have'} {what}")
     return ", and ".join(clauses)
 
 
