@@ -321,7 +321,7 @@ def test_what_rabbitmq_refuses_stays_in_the_database(shop, stored_ids, monkeypat
 
     monkeypatch.setattr(amqp.Channel, "basic_publish_confirm", publish_to_deleted_queue)
     app = shop.attach()
-    sends = [{"queue": name} for name in (shop.other, shop.unlisted, "amq.reserved")]
+    sends = [{"queue": name} for name in (shop.other, shop.other, shop.unlisted, "amq.reserved")]
     sends += [{"args": [SECRET * 30_000]}, {"headers": {"number": 2**80}}, {}]
     *refused, accepted = [app.send_task("add", **options).id for options in sends]
     assert "RabbitMQ has refused" in shop.move("hand-back", code=1)

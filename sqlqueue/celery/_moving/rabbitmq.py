@@ -13,9 +13,8 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Any
 
+import amqp  # type: ignore[import-untyped]
 import kombu
-from amqp import Message
-from amqp.exceptions import AccessRefused, ChannelError, FrameSyntaxError, MessageNacked, NotFound
 from celery.app.defaults import DEFAULTS
 
 from ..._tasks.moving import Unmovable, WaitingTask
@@ -52,14 +51,14 @@ class RabbitMQ(Broker):
             for level in LEVELS:
                 if count := self._count(level):
                     self._take_level(move, level, count)
-        except AccessRefused:
+        except amqp.AccessRefused:
             move.report.add_note(f"This user may not read {DELAYED_EXCHANGES}*, so sqlqueue cannot see delayed tasks.")
         self._take_queues(move)
 
     def _look_up(self, queue: str) -> Any:
         try:
             return self._channel.queue_declare(queue=queue, passive=True)
-        except NotFound:  # py-amqp has opened the channel again
+        except amqp.NotFound:  # py-amqp has opened the channel again
             return None
 
     def _count(self, queue: str) -> int | None:
@@ -126,16 +125,17 @@ class RabbitMQ(Broker):
     def _publish(self, task: WaitingTask, message: dict[str, Any]) -> None:
         try:
             exchange, key = self._route(task)
-        except ChannelError as error:
+        except amqp.ChannelError as error:
             advice = f"{RUN_HERE} Or fix this: {error}."
             raise Unmovable("tasks whose queue or exchange cannot be declared", advice) from None
         properties = {name: value for name, value in message.items() if name not in ("body", "headers")}
-        self._confirmed(Message(message["body"], application_headers=message["headers"], **properties), exchange, key)
+        content = amqp.Message(message["body"], application_headers=message["headers"], **properties)
+        self._confirmed(content, exchange, key)
 
     def _confirmed(self, message: Any, exchange: str, key: str) -> None:
         try:
             self._publishing.basic_publish(message, exchange, key, mandatory=True, timeout=CONFIRM_TIMEOUT)
-        except (ChannelError, MessageNacked, FrameSyntaxError, struct.error):
+        except (amqp.ChannelError, amqp.exceptions.MessageNacked, amqp.FrameSyntaxError, struct.error):
             # The confirmation of a returned message is still to come, and must not be taken for that of the next.
             self._publishing.close()
             self._publishing = self._connection.channel()

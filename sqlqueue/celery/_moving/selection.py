@@ -88,5 +88,6 @@ def _configured(app: Celery) -> Iterator[str]:
         except Exception:  # the router needs the arguments
             routes.append(getattr(task, "queue", None))
     for route in routes:
-        if queue := route.get("queue") if isinstance(route, Mapping) else route:
-            yield getattr(queue, "name", queue)
+        queue = route.get("queue") if isinstance(route, Mapping) else route
+        if queue:
+            yield str(getattr(queue, "name", queue))
