@@ -12,9 +12,11 @@ from celery.app.defaults import DEFAULTS
 from celery.utils.imports import symbol_by_name
 from celery.worker import strategy
 
+import celery
 from celery import Celery, Task, signals
 
 from .._jobs.tasks import Process
+from .._tasks.versions import warn_if_untested
 from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._events import NO_EVENTS
@@ -73,6 +75,7 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
     """
     Report what needs a broker or Celery's consumer, and what an outage would break.
     """
+    warn_if_untested("Celery", celery.__version__)
     _check_backend(app.backend)
     if wants_events:
         log.warning("worker_send_task_events and -E have no effect: %s", NO_EVENTS)
@@ -93,7 +96,7 @@ def _check_backend(backend: Any) -> None:
     if is_database and not (backend.always_retry and backend.max_retries >= MIN_BACKEND_RETRIES):
         log.warning(
             "the result backend gives up during a short outage of its database, which can strand a chord: "
-            "set result_backend_always_retry=True and result_backend_max_retries=100"
+            "set result_backend_always_retry=True and result_backend_max_retries=100, with Celery 5.6.3 or later"
         )
 
 

@@ -19,6 +19,7 @@ from .._jobs.failure import Reason
 from .._jobs.outcomes import Fail
 from .._jobs.tasks import Process
 from .._tasks.runs import Shared, TaskRun
+from .._tasks.versions import warn_if_untested
 from ._differences import report_differences
 from ._messages import restore_message
 
@@ -85,6 +86,7 @@ class DramatiqLibrary:
         if not self.has_booted:
             broker.emit_after("process_boot")
         if process.kind == "worker":
+            warn_if_untested("Dramatiq", dramatiq.__version__)
             report_differences(broker, process)
         worker = dramatiq.Worker(broker, queues=set(process.queues) or None, worker_threads=process.concurrency)
         self.stand_in = worker

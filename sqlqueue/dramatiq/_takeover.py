@@ -11,6 +11,7 @@ from typing import Any, NoReturn, cast
 import dramatiq
 
 from .._queue import Queue
+from .._tasks.versions import warn_if_untested
 from .._telemetry.tracing import flush_before_exit
 from ._command import find_command
 from ._library import DramatiqLibrary
@@ -26,6 +27,7 @@ class Takeover:
     """
 
     def __init__(self, worker: dramatiq.Worker, queue: Queue, library: DramatiqLibrary) -> None:
+        warn_if_untested("Dramatiq", dramatiq.__version__)
         self._worker = worker
         self._library = library
         self._command = find_command(worker)
