@@ -78,7 +78,7 @@ class Sides:
         """
         Whether a producer leads to the broker of another service.
         """
-        given = getattr(producer, "connection", None)
+        given: Any = getattr(producer, "connection", None)
         if isinstance(producer, Producer) or not issubclass(type(given), kombu.Connection):
             return False
         if not is_database(given):
@@ -109,7 +109,7 @@ class Sides:
             return broker.publish(body, **options)
         # Not through the exchange, to which the broker's copy of a moved queue is still bound.
         for queue in queues:
-            side = self._producer if queue.name in moved else broker
+            side: Any = self._producer if queue.name in moved else broker
             side.publish(body, **options | {"exchange": "", "routing_key": queue.name, "declare": [queue]})
         return None
 

@@ -72,6 +72,9 @@ class Channel(base.StdChannel):  # type: ignore[misc]  # Kombu has no types
 
     queue_bind = exchange_declare
 
+    def basic_cancel(self, consumer_tag: str) -> None:
+        return  # a SimpleQueue looks this up when it is closed
+
     def close(self) -> None:
         return
 

@@ -191,7 +191,7 @@ def test_the_command_purge_empties_the_queues_that_it_is_given(app, queue):
     assert [job.queue for job in queue.find() if job.name == "any"] == ["bills"]
 
 
-@pytest.mark.parametrize("operation", ["queue_delete", "basic_get", "queue_delete"])
+@pytest.mark.parametrize("operation", ["queue_delete", "basic_get"])
 def test_other_operations_of_a_channel_raise(app, operation):
     channel = app.connection().default_channel
     with pytest.raises(NotConfigured, match="no broker"):

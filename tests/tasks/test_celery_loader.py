@@ -176,7 +176,7 @@ def test_variables_move_some_queues_and_leave_the_brokers_url(url, queue, databa
     assert sorted(job.queue for job in queue.find()) == moved
     assert control.ping(timeout=0.01) == []
     with kombu.Connection("memory://") as connection:
-        assert control.purge(connection) == 2 - len(moved)
+        assert sum(map(connection.default_channel.queue_purge, ("mail", "pdf"))) == 2 - len(moved)
 
 
 @pytest.mark.parametrize(
