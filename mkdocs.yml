@@ -75,6 +75,7 @@ nav:
       - recipes/django.md
       - recipes/sentry.md
       - recipes/celery.md
+      - recipes/leaving-a-broker.md
       - recipes/dramatiq-rq-arq.md
   - Operations:
       - operations/workers.md
