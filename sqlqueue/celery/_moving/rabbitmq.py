@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Any
 
-import amqp  # type: ignore[import-untyped]
+import amqp
 import kombu
 from celery.app.defaults import DEFAULTS
 
