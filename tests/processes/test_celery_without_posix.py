@@ -33,7 +33,7 @@ def slow():
 
 slow.delay()
 os.environ["SQLQUEUE_WORKER_OPTIONS"] = "--stop-when-empty"
-sys.exit(app.worker_main(["worker", "--pool", sys.argv[2]]))
+sys.exit(app.start(["worker", "--pool", sys.argv[2]]))
 """
 
 

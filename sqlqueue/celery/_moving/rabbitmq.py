@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Any
 
-import amqp
+import amqp  # type: ignore[import-untyped,unused-ignore]
 import kombu
 from celery.app.defaults import DEFAULTS
 
