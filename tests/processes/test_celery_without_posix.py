@@ -16,6 +16,7 @@ for name in dir(signal):
         delattr(signal, name)
 
 from celery import Celery
+from celery.bin.celery import celery
 from celery.exceptions import SoftTimeLimitExceeded
 from sqlqueue import Queue
 from sqlqueue.celery import attach
@@ -33,7 +34,7 @@ def slow():
 
 slow.delay()
 os.environ["SQLQUEUE_WORKER_OPTIONS"] = "--stop-when-empty"
-sys.exit(app.start(["worker", "--pool", sys.argv[2]]))
+celery(["-A", "__main__:app", "worker", "--pool", sys.argv[2]])
 """
 
 
