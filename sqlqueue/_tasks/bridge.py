@@ -32,7 +32,7 @@ from ..errors import ArgumentError, LockTimeout, OptionError, RegistrationError
 from .runs import TaskRun, current_task
 from .text import job_name
 
-__all__ = ["SEND_OPTIONS", "Bridge", "clamped"]
+__all__ = ["SEND_OPTIONS", "Bridge", "clamped", "each_shard"]
 
 T = TypeVar("T")
 
@@ -166,7 +166,7 @@ class Bridge:
             return self._pusher.checked_task(name, payload, options, is_sized=False)
         limit = max(MAX_PASSED_ON, self._pusher.max_payload)
         if len(payload) > limit:
-            raise _too_large(name, len(payload), limit, "a higher max_payload raises it")
+            raise _too_large(name, len(payload), limit, f"a higher {self._pusher.limit_name} raises it")
         job = self._pusher.checked_task(name, payload, options, is_sized=True)
         _check_server_limit(job, run)
         return job
@@ -216,8 +216,9 @@ class Bridge:
             error.add_note(f"That call was the send of {job.name}. {hint}")
             raise
 
-    def each_shard(self) -> list[Queue]:
-        return [self.queue.shard(name) for name in self.queue.shards] or [self.queue]
+
+def each_shard(queue: Queue) -> list[Queue]:
+    return [queue.shard(name) for name in queue.shards] or [queue]
 
 
 def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:

@@ -21,7 +21,7 @@ from celery import Celery, states
 from .._database.dialects.urls import BROKER_SCHEME
 from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
-from .._tasks.bridge import Bridge
+from .._tasks.bridge import Bridge, each_shard
 from .._telemetry.logs import log
 from ..errors import LockTimeout, NotConfigured, SqlQueueError
 from ._errors import translating_outages
@@ -104,7 +104,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         stamps = arguments.get("headers") or {}
         stamps_by_name = stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps)
         keys = revocation_keys(ids, stamps_by_name)
-        for database in (parts_of(shard).database for shard in self._bridge.each_shard()):
+        for database in (parts_of(shard).database for shard in each_shard(self._bridge.queue)):
             if parts_of(self._bridge.queue).pusher.enqueuer.would_wait_for_itself(database):
                 raise LockTimeout(
                     "revoke() commits by itself, and SQLite has one writer at a time: "

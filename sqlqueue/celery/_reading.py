@@ -17,8 +17,9 @@ from .._database import DATABASE_ERRORS, by_ready_index, first_line, now
 from .._database.schema import FAR, Tables
 from .._driver.states import lease_end, leased_by
 from .._queue import Queue, parts_of
+from .._tasks.bridge import each_shard
 
-__all__ = ["Unreachable", "count_due", "each_shard", "held_jobs", "read_shards"]
+__all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
 
 T = TypeVar("T")
 
@@ -27,10 +28,6 @@ class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
     """
     The database cannot be read. Probes expect Kombu's error.
     """
-
-
-def each_shard(queue: Queue) -> list[Queue]:
-    return [queue.shard(name) for name in queue.shards] or [queue]
 
 
 def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:

@@ -17,10 +17,11 @@ from celery import current_app
 from .._admin.worker_descriptions import healthy_workers
 from .._database.dialects.urls import BROKER_SCHEME, broker_label, consumer_url, read_url
 from .._queue import Queue, parts_of
+from .._tasks.bridge import each_shard
 from .._version import __version__
 from ..errors import NotConfigured
 from ._events import NO_EVENTS
-from ._reading import Unreachable, count_due, each_shard, read_shards
+from ._reading import Unreachable, count_due, read_shards
 from ._settings import queue_for
 
 __all__ = ["Transport", "connection", "is_database", "label_of", "purge"]

@@ -20,7 +20,7 @@ from .._queue import Queue, parts_of
 from .._tasks.handing_back import HandBack
 from .._tasks.moving import MovingLibrary, Report
 from ._types import choice
-from .app import load_jobs, open_whole_queue, read_url, setting, split_list, takes_app, with_options
+from .app import Decorator, load_jobs, open_whole_queue, read_url, setting, split_list, takes_app, with_options
 from .errors import Failure, WrongUsage, in_one_line
 from .output import plural, print_lines
 from .task_apps import NO_LIBRARY, import_task_app
@@ -29,7 +29,7 @@ __all__ = ["hand_back", "take_over"]
 
 PROGRESS_SECONDS = 2.0
 
-takes_move = with_options(
+takes_move: Decorator = with_options(
     click.argument("broker_url"),
     click.argument("queues", nargs=-1, metavar="[QUEUE]..."),
     click.option("--dry-run", is_flag=True, help="Only report what would be moved and left."),

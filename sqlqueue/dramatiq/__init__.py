@@ -21,7 +21,7 @@ import dramatiq
 
 from .._arguments.task_payloads import StoredTask
 from .._queue import Queue
-from .._tasks.bridge import SEND_OPTIONS, Bridge, clamped
+from .._tasks.bridge import SEND_OPTIONS, Bridge, clamped, each_shard
 from .._tasks.runs import TaskRun, current_task
 from .._tasks.text import parse
 from .._telemetry.logs import log
@@ -176,7 +176,7 @@ class SqlQueueBroker(Broker):
         """
         Delete a queue's messages with `Queue.clear`. Failed messages stay.
         """
-        for shard in self._bridge.each_shard():
+        for shard in each_shard(self._bridge.queue):
             shard.clear(q_name(queue_name))
 
     def flush_all(self) -> None:
@@ -188,7 +188,7 @@ class SqlQueueBroker(Broker):
         Wait until workers have emptied a queue, for at most `timeout` milliseconds.
         """
         until = time.monotonic() + (timeout / 1000 if timeout else 10**9)
-        for shard in self._bridge.each_shard():
+        for shard in each_shard(self._bridge.queue):
             if not shard.wait_empty(max(until - time.monotonic(), 0), q_name(queue_name)):
                 raise dramatiq.QueueJoinTimeout(queue_name)  # type: ignore[no-untyped-call]
 

@@ -158,7 +158,8 @@ def test_two_queues_move_in_turn_and_go_back(host, monkeypatch, database, has_ki
 
     shop.configure("mail,pdf")  # to see what the broker still has
     shop.move("take-over", may_kill=False)
-    waiting = [(job.payload["label"], job.available_at.timestamp()) for job in host.queue.find(limit=10_000)]
+    records = [host.queue.lookup(job.id) for job in host.queue.find(limit=10_000)]
+    waiting = [(job.task_id, job.available_at.timestamp()) for job in records]
     assert dict(waiting).keys() == later
     assert has_kills or len(waiting) == len(later)
     assert [label for label, moment in waiting if not 0 <= moment - due[label] < 60] == []
