@@ -37,7 +37,7 @@ SITUATIONS = (
     *("lost answer in claim", "lost answer in settle", "lost answer, applied", "lost answer, not applied"),
 )
 TASK_SITUATIONS = (
-    *("rewritten", "rewritten in a series", "marked", "revoked", "discarded as late", "lost answer in settle"),
+    *("rewritten", "rewritten in a series", "marked", "revoked", "discarded as late", "lost answer in settle", "on the broker"),
     *(f"notice: {reason}" for reason in ("cancelled", "deadline_exceeded", "exception", "skipped", "worker_lost")),
 )
 
@@ -144,6 +144,7 @@ FAULTS_IN_TASKS = {
     "the fair key is lost": ("sqlqueue._lifecycle.rewriting.fair_key_in", lambda stored: "", "T1"),
     "no notice": ("sqlqueue._lifecycle.transition.notice_jobs", lambda *arguments: [], "T2"),
     "no revocation": ("sqlqueue._consumer.screening.find_revoked", lambda *arguments: set(), "T3"),
+    "a revoked task goes back": ("sqlqueue._tasks.handing_back.revoked_among", lambda *arguments: set(), "T5"),
     "no mark": ("sqlqueue._worker.start_marker.mark_all", lambda *arguments, **options: True, "T4"),
     "the mark stays": ("sqlqueue._consumer.settlements.set_marks", lambda *arguments, **options: None, "T1"),
 }

@@ -108,6 +108,8 @@ from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._steps.records import end_waits_now
 from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._tasks.handing_back import HandBack
+from sqlqueue._tasks.moving import Report as MoveReport
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
@@ -194,6 +196,7 @@ __all__ = [
     "ErrorKind",
     "Failure",
     "FairLane",
+    "HandBack",
     "HandlerLoop",
     "HandlerRun",
     "HeldJob",
@@ -209,6 +212,7 @@ __all__ = [
     "Limit",
     "Listener",
     "Listeners",
+    "MoveReport",
     "News",
     "Outcome",
     "OutcomeWriter",

@@ -272,7 +272,11 @@ class Commit:
         lease, row = job.lease, job.row
         state = "failed" if failure else "done"
         is_seen, reasons = False, [failure.reason if failure else "discarded"]
-        if not isinstance(self.process, Worker) or (self.thread.name == "steer" and job.is_terminated):
+        is_hand_back = self.thread in self.history.handing_back
+        if is_hand_back and job.has_arrived:
+            state = "on the broker"
+            is_seen = True
+        elif not (isinstance(self.process, Worker) or is_hand_back) or (self.thread.name == "steer" and job.is_terminated):
             self.history.reached["terminated"] += self.thread.name == "steer"
             assert failure is not None, f"I1 {job} has vanished"
             assert failure.reason == "cancelled", f"F1 the cancelled {job} has failed as {failure.reason}"

@@ -296,6 +296,8 @@ class History:
         self.batches: list[Batch] = []
         self.pauses: list[Pause] = []
         self.cancelled: list[Lease] = []
+        self.handing_back: set[object] = set()
+        """The threads that are moving tasks to a broker."""
         self.handovers: list[list[Lease]] = []
         """Those that have leased several jobs, and so may have begun a series."""
         self.stalled_since: dict[str, float] = {}

@@ -7,10 +7,12 @@ from __future__ import annotations
 import json
 import math
 from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from sqlqueue import current_job
-from tests.support.internals import Bridge, StoredTask, TaskRun, parts_of, revocation_key, revoke
+from tests.support.internals import Bridge, HandBack, MoveReport, StoredTask, TaskRun, parts_of, revocation_key, revoke
 from tests.support.simulation.history import QUEUES, TASKS, TWO_SECONDS, Act, Job, Lease
 from tests.support.simulation.keys import decrypted
 from tests.support.simulation.tables import Row
@@ -31,6 +33,9 @@ class Library:
         bridge.register([bridge.task(name, lambda label: None, self._run, options | secret) for name, options in TASKS.items()])
 
     def load(self) -> None:
+        return
+
+    def moved_queues(self) -> None:
         return
 
     def claiming(self) -> nullcontext[None]:
@@ -92,6 +97,26 @@ def tasks(world: World) -> None:
         revoke_task(world, random.choice(random.choice((running, [])) or jobs[:-4]), terminate=random.random() < 0.5)
 
 
+def going_back(world: World) -> None:
+    """`hand-back` empties a queue while workers take tasks from it."""
+    thread = world.scheduler.current
+    jobs = [some_task(world) for _ in range(15)]
+    revoke_task(world, jobs[0])
+    push(world, *jobs)
+    world.scheduler.sleep(world.random.choice((0, 0.003, 0.1)))
+    broker = SimpleNamespace(prepare=lambda task: partial(_publish, world, world.history.jobs[task.id]))
+    world.history.handing_back.add(thread)
+    try:
+        HandBack(world.application.queue, Library.name, broker, MoveReport()).run([jobs[0].queue], dry_run=False)
+    finally:
+        world.history.handing_back.remove(thread)
+
+
+def _publish(world: World, job: Job) -> None:
+    world.check(check_hand_back, job)
+    job.has_arrived = True
+
+
 def revoke_task(world: World, job: Job, *, terminate: bool = False) -> None:
     scheduler, database = world.scheduler, parts_of(world.application.queue).database
     scheduler.note(f"{'terminates' if terminate else 'revokes'} {job}")
@@ -103,8 +128,16 @@ def revoke_task(world: World, job: Job, *, terminate: bool = False) -> None:
 # --- checks
 
 
+def check_hand_back(world: World, job: Job) -> None:
+    assert job.lease is None, f"T5 {job} goes to the broker while a worker holds it"
+    assert not job.has_arrived, f"T5 {job} goes to the broker again"
+    assert (job.ordered_by, job.unique) == (None, None), f"T5 {job} goes to the broker with a key"
+    assert job.revoked_at >= world.scheduler.current.resumed_at, f"T5 {job} goes to the broker although it is revoked"
+
+
 def check_start(world: World, lease: Lease) -> None:
     job, now = lease.job, world.scheduler.now
+    assert not (job.is_task and job.has_arrived and job.lease is lease), f"T5 {job} starts after it has gone to the broker"
     if job.handler == "task_once" and job.lease is lease:
         assert job.row.max_attempts == job.row.attempts, f"T4 {job} starts, and would be repeated after a death"
     if job.revoked_at < math.inf:

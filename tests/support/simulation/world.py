@@ -105,7 +105,7 @@ class World:
             self.history.fair_keys = partial(Random(seed).choice, FAIR_KEYS)
         self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
         if seed in TASK_SEEDS or (seed >= 2**16 and seed % 3 == 0):
-            self.workloads = ["tasks", "tasks", "tasks", *self.workloads[:2]]
+            self.workloads = ["tasks", "tasks", "tasks", "going back", *self.workloads[:2]]
             self.operators, self.faults = ["cancel", *self.operators], [("lose_answer", "kill")[seed % 2], *self.faults]
         self._locks_keys = self.tables.dialect.name != "sqlite" and (seed in LOCKED_KEY_SEEDS or (seed >= 2**16 and seed % 8 == 0))
         if self._locks_keys:  # without operators, who would get lock timeouts
@@ -132,6 +132,7 @@ class World:
     def _replace_real_waits(self, patch: pytest.MonkeyPatch) -> None:
         """What a worker's `Environment` does not cover: the pause before a transaction is repeated, relays, jitter, listening."""
         patch.setattr(transactions, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep))
+        patch.setattr("sqlqueue._tasks.handing_back.time", transactions.time)
         for module in (relay_sender, relay_throttle):
             patch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
@@ -260,7 +261,10 @@ class World:
 
     def _produce(self) -> None:
         if len(self.history.queued) < MAX_QUEUED:
-            self._act({**WORKLOADS, "tasks": tasks.tasks}, self.workloads[:1] if self.is_opening else self.workloads)
+            self._act(
+                {**WORKLOADS, "tasks": tasks.tasks, "going back": tasks.going_back},
+                self.workloads[:1] if self.is_opening else self.workloads,
+            )
 
     def _operate(self) -> None:
         self._act(OPERATORS, self.operators)
