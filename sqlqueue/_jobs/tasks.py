@@ -74,6 +74,11 @@ class Library(Protocol):
         The concurrency of `sqlqueue work` without the option, if the library's settings rule out the usual one.
         """
 
+    def moved_queues(self) -> frozenset[str] | None:
+        """
+        The queues that are in the database, if the library's other queues are on a broker.
+        """
+
     def describe(self) -> Mapping[str, Any] | None:
         """
         What the library's tools may ask about the worker of this process, as JSON values.

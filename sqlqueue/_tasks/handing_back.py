@@ -100,6 +100,8 @@ class HandBack:
         for queue in queues or self._queues():
             self._report_rest(queue, dry_run=dry_run)
         self._mention_failed(queues)
+        if queues and (others := [self._label(queue) for queue in self._queues() if queue not in queues]):
+            self._report.add_note(f"These queues were not named, and have jobs in the database: {', '.join(others)}.")
 
     # --- moving
 

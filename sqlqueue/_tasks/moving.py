@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import NamedTuple, Protocol
 
 from .._arguments.task_payloads import StoredTask
+from .._jobs.tasks import Library
 from .._telemetry.logs import log
 from ..errors import SqlQueueError
 
@@ -136,12 +137,10 @@ class OtherBroker(Protocol):
         """
 
 
-class MovingLibrary(Protocol):
+class MovingLibrary(Library, Protocol):
     """
     The commands find this in `registry.libraries`, after `registry.load()`. Every `Library` implements it.
     """
-
-    name: str
 
     def open_broker(self, url: str, /) -> AbstractContextManager[OtherBroker]:
         """

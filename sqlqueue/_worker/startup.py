@@ -27,7 +27,7 @@ from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.options import NO_PUSH_OPTIONS
 from .._jobs.registry import Registry
-from .._jobs.tasks import ADAPTER_JOBS
+from .._jobs.tasks import ADAPTER_JOBS, Task
 from .._schedules.declared import DeclaredSchedules
 from .._telemetry.logs import log
 from .._version import __version__
@@ -203,14 +203,26 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     return database_label(connection)
 
 
+def _goes_to(registry: Registry, name: str, queue: str) -> bool:
+    """
+    Whether a job needs a worker for this queue of the database.
+    """
+    if name.startswith(ADAPTER_JOBS):  # they follow their tasks into any queue
+        return False
+    job = registry.find(name)
+    for library in registry.libraries:
+        if isinstance(job, Task) and job.library == library.name and (moved := library.moved_queues()) is not None:
+            return not moved.isdisjoint((queue, job.decorated.queue))
+    return True
+
+
 def _announce(settings: Settings, registry: Registry, label: str) -> None:
     queues = settings.queues
     names = ", ".join([f"{name}={weight}" for name, weight in settings.weights.items()] or queues)
     noun = "queue" if len(queues) == 1 else "queues"
     watched = f"{noun} {names}" if queues else "all queues"
     line = f"sqlqueue {__version__}: {label}, {watched}, {settings.concurrency} at once, worker {settings.name}"
-    # The jobs of the adapters follow their tasks into any queue.
-    used = {queue for queue, jobs in registry.queues().items() if not all(job.startswith(ADAPTER_JOBS) for job in jobs)}
+    used = {queue for queue, jobs in registry.queues().items() if any(_goes_to(registry, job, queue) for job in jobs)}
     others = sorted(used - set(queues)) if queues else []
     if others:
         log.warning("%s; not watched here, although registered jobs go there: %s", line, ", ".join(others))

@@ -94,6 +94,9 @@ class Applications:
     def default_concurrency(self) -> int | None:
         return 1 if self._running.pool == "solo" else None
 
+    def moved_queues(self) -> frozenset[str] | None:
+        return self._running.queues
+
     def describe(self) -> Mapping[str, Any]:
         return self._running.describe()
 

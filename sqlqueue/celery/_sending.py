@@ -37,6 +37,8 @@ from ._transport import connection
 __all__ = ["Producer", "first_priority_of"]
 
 MAX_COUNTED_RETRIES = 1000
+PATIENCE_OF_BROKERS_WORKER = 300.0
+"""Seconds that its tasks wait for the database. It would acknowledge a task whose link or retry was not sent."""
 FOR_THE_BROKER = (
     "compression",
     "confirm_timeout",
@@ -77,6 +79,8 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 "publish other messages with queue.relay"
             )
         patience = _patience(properties.get("retry_policy")) if properties.get("retry") else 0.0
+        if not patience and self._library.queues is not None and self._is_in_brokers_worker():
+            patience = PATIENCE_OF_BROKERS_WORKER
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
         self._warn_of_sqs_options(properties)
         if serializer == "pickle":
@@ -87,6 +91,10 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             job = self.bind(parse(text, str(serializer)), form, headers, properties, queue, run=current_task())
             if job is not None:
                 self._library.bridge.send(job, patience)
+
+    def _is_in_brokers_worker(self) -> bool:
+        task = self._app.current_worker_task
+        return task is not None and not task.request.is_eager and current_task() is None
 
     def _warn_of_sqs_options(self, properties: Mapping[str, Any]) -> None:
         for name, instead in FOR_SQS.items():

@@ -11,8 +11,10 @@ from typing import Any
 from celery import Celery
 
 from .._database.dialects.urls import consumer_url
+from .._jobs.options import check_queue_name
 from .._jobs.parsing import parse_duration, parse_size
 from .._queue import Queue, parts_of
+from ..errors import OptionError
 
 __all__ = ["moved_queues", "queue_for", "read_setting"]
 
@@ -35,8 +37,12 @@ def moved_queues(app: Celery) -> Any:
     """
     The argument `queues` of `attach`. An empty variable means none, and must not be taken for all.
     """
+    if read_setting(app, "queue") is not None:  # ignoring this slip would move all queues
+        raise OptionError("there is no setting CELERY_SQLQUEUE_QUEUE: use CELERY_SQLQUEUE_QUEUES")
     value = os.environ.get(_variable("queues"), read_setting(app, "queues"))
-    return value.replace(",", " ").split() if isinstance(value, str) else value
+    if not isinstance(value, str):
+        return value
+    return [check_queue_name(name, f"each part of {_variable('queues')}") for name in value.replace(",", " ").split()]
 
 
 def queue_for(app: Celery, url: Any) -> Queue:

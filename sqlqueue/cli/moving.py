@@ -80,8 +80,9 @@ def hand_back(
     Move the waiting tasks of Celery or Dramatiq from the database to a broker.
 
     Switch the senders first, but run this with the settings that attach the application to the database. Workers can
-    keep running, except on another node of Galera. The default is all queues. Tasks keep their ids, due times,
-    priorities and deadlines. Revoked and expired tasks end here, as they would in a worker.
+    keep running, except on another node of Galera. The default is all queues, but while Celery's `queues` lists any,
+    you have to name them. Tasks keep their ids, due times, priorities and deadlines. Revoked and expired tasks end
+    here, as they would in a worker.
 
     It leaves running tasks, notices, native jobs and tasks with a unique key or an order key, and exits 1 while
     anything is left. Failed tasks are only mentioned. You can interrupt and repeat it. A crash may double up to 50
@@ -89,10 +90,17 @@ def hand_back(
     """
     names = [check_queue_name(name) for name in _queue_names(queues)]
     queue, chosen = _open_application(imports, library)
+    staying = chosen.moved_queues() or frozenset()
+    if staying and not names:  # their workers serve the database, so tasks on the broker would be stranded
+        raise WrongUsage(
+            f"name the queues to hand back: these settings keep {', '.join(sorted(staying))} in the database"
+        )
     url = read_url(broker_url, "BROKER_URL")
     for shard in _shards(queue):
         _check_database(shard)
     with chosen.open_broker(url) as broker, _reporting(dry_run=dry_run) as report:
+        for name in sorted(staying.intersection(names)):
+            report.add_note(f"These settings keep {name} in the database. Change that for its senders and workers.")
         for shard in _shards(queue):
             HandBack(shard, chosen.name, broker, report).run(names, dry_run=dry_run)
         report.add_note("This cannot see tasks whose transactions are still open.")

@@ -55,6 +55,9 @@ class DramatiqLibrary:
     def default_concurrency(self) -> None:
         return
 
+    def moved_queues(self) -> None:
+        return
+
     def describe(self) -> None:
         return
 

@@ -184,6 +184,8 @@ def test_variables_move_some_queues_and_leave_the_brokers_url(url, queue, databa
     [
         ({"broker_url": "memory://", "sqlqueue_queues": ["mail"]}, "needs CELERY_SQLQUEUE_URL"),
         ({"sqlqueue_queues": ["mail"]}, "has to name the broker of the others"),
+        ({"sqlqueue_queue": "mail"}, "use CELERY_SQLQUEUE_QUEUES"),
+        ({"sqlqueue_queues": "[mail]"}, "each part of CELERY_SQLQUEUE_QUEUES"),
         ({"sqlqueue_url": "sqlite:///other.db"}, "different databases"),
         ({"sqlqueue_max_payload": "large"}, "CELERY_SQLQUEUE_MAX_PAYLOAD must be a size"),
         ({"sqlqueue_keep_failed": "long"}, "CELERY_SQLQUEUE_KEEP_FAILED must be"),
@@ -219,8 +221,8 @@ def test_a_variable_lets_workers_delete_old_failed_tasks(url, queue, make_app, m
 
 @pytest.mark.integration
 def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, database, tmp_path, monkeypatch):
-    def purge(*flags):
-        command = [sys.executable, "-m", "celery", "-A", "shop", *flags, "purge", "-f"]
+    def purge(*flags, action="purge -f"):
+        command = [sys.executable, "-m", "celery", "-A", "shop", *flags, *action.split()]
         return subprocess.run(command, cwd=tmp_path, env=environment(), text=True, capture_output=True, timeout=PATIENCE, check=False)
 
     (tmp_path / "shop.py").write_text(SHOP)
@@ -234,6 +236,11 @@ def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, d
     assert "Purged 1 " in purge("-b", url).stdout
     app.send_task("any")
     assert "Purged 1 " in purge().stdout
+    app.send_task("any")
+    (tmp_path / "shop.py").write_text(f"{SHOP}import sqlqueue.celery\nsqlqueue.celery.attach(app, sqlqueue.Queue({url!r}))")
+    assert "leave out -b" in purge("-b", "sqlqueue+sqlite:///other.db").stderr
+    monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", "--stop-when-empty")
+    assert (purge("-b", "memory://", action="worker -P solo --purge").returncode, queue.find()) == (0, [])
 
 
 def test_without_an_application_celeryconfig_is_still_read(url, tmp_path):

@@ -474,6 +474,23 @@ def test_errors_show_no_password(shop):
         assert "one that Celery itself takes" in shop.move("take-over", url=url, code=2)
     shop.move("take-over", url=f"{shop.url}/nowhere", code=2 if shop.kind == "redis" else 1)
     wrong = shop.url.replace(PASSWORD, SECRET)
-    assert "the broker cannot be used" in shop.move("hand-back", url=wrong, code=1)
+    assert "the broker cannot be used" in shop.move("hand-back", shop.mail, url=wrong, code=1)
     with pytest.raises(OperationalError):
         take_over(app, wrong)
+
+
+@on("memory")
+def test_a_hand_back_does_not_empty_a_queue_that_stays_unless_it_is_named(shop, stored_ids):
+    id = shop.attach(queues=[shop.mail]).send_task("add").id
+    assert "name the queues" in shop.move("hand-back", code=2)
+    assert f"have jobs in the database: {shop.mail}" in shop.move("hand-back", "mistyped")
+    assert stored_ids() == [id]
+    assert f"keep {shop.mail} in the database" in shop.move("hand-back", shop.mail)
+    assert ids_of(shop.read(shop.mail, 1)) == [id]
+
+
+@on("redis")
+def test_another_database_of_redis_is_warned_of(shop, caplog):
+    shop.attach()
+    assert "broker_url" not in shop.move("take-over", url=f"{shop.url}/0") + caplog.text
+    assert "is not the application's broker_url" in shop.move("take-over", url=f"{shop.url}/5") + caplog.text

@@ -141,8 +141,9 @@ def test_two_queues_move_in_turn_and_go_back(host, monkeypatch, database, has_ki
     shop.configure("")
     both = shop.start_worker("mail,pdf")
     shop.deploy_sender()
-    assert (mail.stop(), pdf.stop()) == (0, 0)
     shop.move("hand-back", "mail", "pdf")
+    assert (mail.stop(), pdf.stop()) == (0, 0)
+    shop.move("hand-back", may_kill=False)
     shop.stop_sender()
 
     due = dict(shop.notes("sent"))

@@ -9,8 +9,10 @@ from collections import Counter
 
 import kombu
 import pytest
+import sqlalchemy as sa
 from celery import bootsteps
 from celery.app.control import Control
+from celery.app.trace import build_tracer
 from celery.beat import Scheduler
 from celery.contrib.testing.worker import start_worker
 from kombu.common import Broadcast
@@ -122,6 +124,26 @@ def test_a_link_that_the_broker_refuses_fails_its_sender(app, queue, monkeypatch
     monkeypatch.setattr(memory.Channel, "basic_publish", lambda *arguments, **options: 1 / 0)
     queue.drain()
     assert [job.name for job in queue.failed.list()] == ["one"]
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("sent", ["link", "retry"])
+def test_a_task_of_the_brokers_worker_waits_for_the_database(app, sides, monkeypatch, sent):
+    def interrupt(connection, cursor, statement, *rest):
+        if "INSERT" in statement and next(outage, False):
+            connection.exec_driver_sql("SELECT pg_terminate_backend(pg_backend_pid())")
+
+    outage = iter([True] * 12)
+    monkeypatch.setattr("sqlqueue._tasks.bridge.RETRY_DELAY", 0)
+    task = app.task(name="first", bind=True)(lambda self: self.retry(queue="mail") if sent == "retry" else None)
+    sa.event.listen(sa.Engine, "before_cursor_execute", interrupt)
+    try:
+        in_a_request = app.task(name="eager")(lambda: app.send_task("one")).apply()
+        assert isinstance(in_a_request.result, OperationalError)
+        build_tracer("first", task, app=app)("id", (), {}, {"id": "id", "callbacks": [app.signature("one")]})
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", interrupt)
+    assert (sides(), list(outage)) == ((["mail"], []), [])
 
 
 def test_a_send_to_the_broker_says_what_it_lacks(app, queue, sides, caplog):
@@ -243,6 +265,17 @@ def test_our_worker_starts_beside_settings_that_only_the_brokers_workers_honour(
         assert [worker.queues for worker in queue.workers()] == [("mail",)]
 
 
+@pytest.mark.integration
+def test_a_worker_whose_moved_queues_are_excluded_does_not_take_all(host):  # noqa: F811
+    program = """
+import celery, os, sqlqueue.celery
+app = celery.Celery(broker="memory://")
+sqlqueue.celery.attach(app, sqlqueue.Queue(os.environ["SQLQUEUE_URL"]), queues=["mail"])
+app.worker_main("worker -P solo -Q mail -X mail".split())
+"""
+    host.python("-c", program).await_log("has no queue left that is in the database")
+
+
 @pytest.mark.parametrize(("settings", "warns"), [({}, True), ({"always_retry": True, "max_retries": 100}, False)])
 def test_a_worker_names_the_settings_by_which_a_database_backend_outlasts_an_outage(make_app, queue, tmp_path, caplog, *, settings, warns):
     attach(app := make_app(**{f"result_backend_{name}": value for name, value in settings.items()}), queue)
@@ -263,4 +296,5 @@ def test_a_worker_serves_one_side(host, database, monkeypatch, flags, is_ours): 
     if is_ours:
         eventually(host.queue.workers)
     assert bool(host.queue.workers()) is is_ours
+    assert "not watched here" not in worker.log
     assert ("start one with «-Q mail»" in worker.log) is not is_ours

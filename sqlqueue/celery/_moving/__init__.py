@@ -11,8 +11,11 @@ import kombu
 
 from celery import Celery
 
+from ..._database.dialects.urls import BROKER_SCHEME
+from ..._telemetry.logs import log
 from ...errors import NotConfigured, OptionError
 from .._library import CeleryLibrary
+from .._routing import is_own_broker
 from .._transport import is_database
 from .broker import Broker, as_broker_error
 from .rabbitmq import RabbitMQ
@@ -28,10 +31,21 @@ BY_DRIVER: dict[str, type[Broker]] = {"py-amqp": RabbitMQ, "redis": Redis}
 def open_broker(library: CeleryLibrary, url: str) -> Iterator[Broker]:
     connection = _connection(library.app, url)
     try:
-        yield _connect(library, connection)
+        broker = _connect(library, connection)
+        _warn_of_other_broker(library.app, connection)
+        yield broker
     finally:
         with suppress(*connection.connection_errors, *connection.channel_errors):
             connection.release()
+
+
+def _warn_of_other_broker(app: Celery, connection: kombu.Connection) -> None:
+    """
+    It is no error, because the same broker may have another address from here.
+    """
+    own = app.conf.broker_write_url
+    if own and not str(own).startswith(BROKER_SCHEME) and not is_own_broker(app, connection):
+        log.warning("this URL is not the application's broker_url: check its host, port, and database or virtual host")
 
 
 def _connect(library: CeleryLibrary, connection: kombu.Connection) -> Broker:
