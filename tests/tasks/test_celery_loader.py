@@ -223,7 +223,8 @@ def test_a_variable_lets_workers_delete_old_failed_tasks(url, queue, make_app, m
 def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, database, tmp_path, monkeypatch):
     def purge(*flags, action="purge -f"):
         command = [sys.executable, "-m", "celery", "-A", "shop", *flags, *action.split()]
-        return subprocess.run(command, cwd=tmp_path, env=environment(), text=True, capture_output=True, timeout=PATIENCE, check=False)
+        variables = environment() | {"SQLQUEUE_WORKER_OPTIONS": "--stop-when-empty"}
+        return subprocess.run(command, cwd=tmp_path, env=variables, text=True, capture_output=True, timeout=PATIENCE, check=False)
 
     (tmp_path / "shop.py").write_text(SHOP)
     monkeypatch.setenv("CELERY_SQLQUEUE_URL", database.url)
@@ -239,7 +240,6 @@ def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, d
     app.send_task("any")
     (tmp_path / "shop.py").write_text(f"{SHOP}import sqlqueue.celery\nsqlqueue.celery.attach(app, sqlqueue.Queue({url!r}))")
     assert "leave out -b" in purge("-b", "sqlqueue+sqlite:///other.db").stderr
-    monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", "--stop-when-empty")
     assert (purge("-b", "memory://", action="worker -P solo --purge").returncode, queue.find()) == (0, [])
 
 
