@@ -159,12 +159,31 @@ def lock_of(table: sa.Table, *conditions: sa.ColumnElement[bool]) -> sa.Select[A
 # --- what our own connections do ----------------------------------------------------------------------------------------
 
 
+class _Listeners(list):
+    """In place of SQLAlchemy's deque, which raises in a worker's thread if the test changes it meanwhile."""
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self[:])
+
+    def appendleft(self, listener: Any) -> None:
+        self.insert(0, listener)
+
+
+def _allow_changes(engine: Engine, name: str) -> None:
+    for target in (engine, engine.dialect, engine.pool) if type(engine) is Engine else ():
+        if hasattr(target.dispatch, name):
+            collection = getattr(target.dispatch, name).for_modify(target.dispatch)
+            collection.listeners = _Listeners(collection.listeners)
+
+
 @contextmanager
 def listening(engine: Engine, name: str, listener: Callable[..., Any]) -> Iterator[None]:
+    _allow_changes(engine, name)
     event.listen(engine, name, listener)
     try:
         yield
     finally:
+        _allow_changes(engine, name)  # the package may have replaced the list
         event.remove(engine, name, listener)
 
 

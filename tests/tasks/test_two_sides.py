@@ -256,11 +256,12 @@ def test_a_task_can_be_revoked_on_a_system_without_sigkill(make_app, queue, monk
 
 
 @pytest.mark.integration
-def test_our_worker_starts_beside_settings_that_only_the_brokers_workers_honour(app, queue, caplog):
+def test_our_worker_starts_beside_settings_that_only_the_brokers_workers_honour(app, queue, monkeypatch):
+    monkeypatch.setattr(app.log, "setup", lambda **options: None)  # it would take over the logging of later tests
     app.conf.update(worker_direct=True, worker_consumer="shop:Consumer")
     app.steps["consumer"].add(bootsteps.ConsumerStep)
     task = app.task(name="one")(lambda: 1)
-    with start_worker(app, queues=["mail"], perform_ping_check=False, loglevel="warning"):
+    with start_worker(app, queues=["mail"], perform_ping_check=False):
         assert task.delay().get(timeout=PATIENCE, interval=0.02) == 1
         assert [worker.queues for worker in queue.workers()] == [("mail",)]
 
