@@ -427,7 +427,7 @@ def test_a_long_failed_table_is_read_by_its_indexes(queue: Queue, observer: Engi
     ids = put_failed(observer, queue, 3000)
     failed = tables_of(queue).failed
     with observer.connect() as connection:
-        connection.execute(sa.update(failed).values(failed_at=after(failed.c.id * 1_000_000), traceback="x" * 3000))
+        connection.execute(sa.update(failed).values(failed_at=after((failed.c.id - max(ids) - 1) * 1_000_000), traceback="x" * 3000))
         connection.exec_driver_sql(f"ANALYZE TABLE {failed.name}" if connection.dialect.name in INNODB else "ANALYZE")
     crowd = Crowd(queue, observer, server)
     readings: dict[str, Callable[[], object]] = {
