@@ -10,16 +10,17 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
-from .._arguments.encryption import PLACEHOLDERS, PRECAUTION
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import MESSAGE, RESERVED, REST, TASK, Serializer, from_json, shown_name, to_json
-from .._arguments.task_payloads import read_task, split_library_json, task_entry, write_task
-from .._arguments.untyped import split
-from .._jobs.job import Job
-from .._jobs.registry import Registry
-from .._jobs.tasks import Task, TaskHooks, may_shift_arguments
-from .._jobs.wording import type_name
-from ..errors import ArgumentError, SqlQueueError
+from sqlqueue._arguments.encryption import PLACEHOLDERS, PRECAUTION
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import MESSAGE, RESERVED, REST, TASK, Serializer, from_json, shown_name, to_json
+from sqlqueue._arguments.task_payloads import read_task, split_library_json, task_entry, write_task
+from sqlqueue._arguments.untyped import split
+from sqlqueue._jobs.job import Job
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.tasks import Task, TaskHooks, may_shift_arguments
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import ArgumentError, SqlQueueError
+
 from .typed_arguments import TypedText, read_argument
 
 __all__ = ["changed_payload"]

@@ -9,8 +9,8 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._workflows.counts import Change
+from sqlqueue._database.schema import Tables
+from sqlqueue._workflows.counts import Change
 
 __all__ = ["BatchInfo", "get_batch", "list_batches"]
 

@@ -12,16 +12,17 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._arguments.encryption import KEYED_PREFIX
-from .._arguments.serialization import shown_name
-from .._database import database_of, has_steps
-from .._database.queue_database import QueueDatabase
-from .._driver.failed import store_arguments
-from .._jobs.options import check_queue_name
-from .._jobs.registry import Registry
-from .._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
-from .._producer.pusher import writing_arguments
-from ..errors import OptionError, StepError
+from sqlqueue._arguments.encryption import KEYED_PREFIX
+from sqlqueue._arguments.serialization import shown_name
+from sqlqueue._database import database_of, has_steps
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._driver.failed import store_arguments
+from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
+from sqlqueue._producer.pusher import writing_arguments
+from sqlqueue.errors import OptionError, StepError
+
 from .argument_changes import changed_payload
 from .retry_reports import RetryReport, retry_and_report
 from .stored_errors import describe_replay, find_stored_errors

@@ -12,20 +12,21 @@ from typing import TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import MAX_IDS_PER_STATEMENT, by_primary_key
-from .._database import controls as store
-from .._database.errors import is_busy_database
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._driver.states import has_lease
-from .._driver.wait import lock_delayed
-from .._jobs.options import check_id, check_queue_name
-from .._jobs.registry import Registry
-from .._jobs.steps import Kind
-from .._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
-from .._lifecycle.suspensions import run_now
-from .._lifecycle.transition import FollowUp, Transition
-from ..errors import LockTimeout
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, by_primary_key
+from sqlqueue._database import controls as store
+from sqlqueue._database.errors import is_busy_database
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import has_lease
+from sqlqueue._driver.wait import lock_delayed
+from sqlqueue._jobs.options import check_id, check_queue_name
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
+from sqlqueue._lifecycle.suspensions import run_now
+from sqlqueue._lifecycle.transition import FollowUp, Transition
+from sqlqueue.errors import LockTimeout
+
 from .cutoffs import last_queued_id
 from .step_queries import StepInfo, open_waits
 from .tree_cancellation import TreeCancellation

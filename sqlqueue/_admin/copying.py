@@ -12,15 +12,16 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.controls import LAST_BATCH_ID, RESTART, list_controls, set_control
-from .._database.id_counters import highest_references, last_id
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._database.versions import existing_columns, has_v3, require_v2, require_v3, require_v4
-from .._driver.edit import insert_copies, raise_id_counter
-from ..errors import SqlQueueError
-from ..migrations._journal import drop_journal, restore_rows
+from sqlqueue._database import database_of
+from sqlqueue._database.controls import LAST_BATCH_ID, RESTART, list_controls, set_control
+from sqlqueue._database.id_counters import highest_references, last_id
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import existing_columns, has_v3, require_v2, require_v3, require_v4
+from sqlqueue._driver.edit import insert_copies, raise_id_counter
+from sqlqueue.errors import SqlQueueError
+from sqlqueue.migrations._journal import drop_journal, restore_rows
+
 from .workers import list_workers
 
 __all__ = ["copy_queue"]

@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 
 import sqlalchemy as sa
 
-from .._database import now
-from .._database.queue_database import QueueDatabase
-from .._database.schema import EARLIEST, FAR
+from sqlqueue._database import now
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import EARLIEST, FAR
 
 __all__ = ["failure_cutoff", "last_queued_id"]
 

@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN
-from .._finished.attempts import AttemptError
-from .._jobs.steps import Kind
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import HIDDEN
+from sqlqueue._finished.attempts import AttemptError
+from sqlqueue._jobs.steps import Kind
+
 from .records import JobRecord
 from .states import FINISHED
 from .step_queries import StepInfo

@@ -13,15 +13,16 @@ from typing import Any, TypedDict, Unpack
 
 import sqlalchemy as sa
 
-from .._database import in_groups
-from .._database.connections.reporting import reporting
-from .._database.queue_database import QueueDatabase
-from .._jobs.failure import Reason
-from .._jobs.options import check_integer
-from .._jobs.wording import type_name
-from .._lifecycle.retries import failed_since, forget_failed
-from .._telemetry.logs import log
-from ..errors import OptionError
+from sqlqueue._database import in_groups
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.options import check_integer
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._lifecycle.retries import failed_since, forget_failed
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import OptionError
+
 from .changed_retries import ChangedRetries, RetryChanges
 from .cutoffs import failure_cutoff
 from .failed_queries import (

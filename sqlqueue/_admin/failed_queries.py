@@ -12,12 +12,12 @@ from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json, to_json
-from .._database import MAX_IDS_PER_STATEMENT, in_groups
-from .._database.schema import Query, Tables, built_once
-from .._jobs.failure import Reason
-from .._jobs.own_headers import without_own_headers
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import from_json, to_json
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.own_headers import without_own_headers
+from sqlqueue.errors import ArgumentError
 
 __all__ = [
     "FailedGroup",

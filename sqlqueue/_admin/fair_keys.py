@@ -8,10 +8,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import now
-from .._database.schema import Tables
-from .._database.versions import has_v3
-from .._jobs.stored_keys import PLAIN_KEY, stored_order
+from sqlqueue._database import now
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import has_v3
+from sqlqueue._jobs.stored_keys import PLAIN_KEY, stored_order
+
 from .states import QUEUED, due_since, in_state
 
 __all__ = ["has_fair_key", "largest_backlogs"]

@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, TypedDict, Unpack
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
+
 from .job_filter import JobFilter
 from .records import JobRecord
 from .reports import Reports

@@ -12,16 +12,17 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database.connections.transactions import Run
-from .._database.schema import Tables
-from .._database.versions import require_v2, require_v3
-from .._driver.states import wait_mark, waits_for
-from .._jobs.failure import Reason
-from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
-from .._jobs.steps import Kind
-from .._jobs.stored_keys import stored_key
-from .._jobs.wording import type_name
-from ..errors import OptionError
+from sqlqueue._database.connections.transactions import Run
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import require_v2, require_v3
+from sqlqueue._driver.states import wait_mark, waits_for
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._jobs.stored_keys import stored_key
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import OptionError
+
 from .fair_keys import has_fair_key
 from .search_terms import Term, check_search_text, name_contains
 from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept

@@ -10,11 +10,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._consumer.lanes import find_lanes, in_lane
-from .._database import by_ready_index
-from .._database.schema import Tables
-from .._driver.states import wait_mark, waits_for
-from .._jobs.faults import MISSING_KEY
+from sqlqueue._consumer.lanes import find_lanes, in_lane
+from sqlqueue._database import by_ready_index
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import wait_mark, waits_for
+from sqlqueue._jobs.faults import MISSING_KEY
+
 from .reencryption import encrypted_columns
 
 __all__ = ["count_waiting_for_keys", "find_missing_keys"]

@@ -12,23 +12,24 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN, from_json
-from .._arguments.task_payloads import plain_arguments
-from .._database.schema import FAR, Query, Tables
-from .._database.versions import has_v2, missing_job_columns
-from .._driver.states import Reservation
-from .._finished.attempts import AttemptError, read_errors
-from .._finished.recording import redacted
-from .._jobs.failure import NOT_RECORDED
-from .._jobs.own_headers import CHECKPOINT, without_own_headers
-from .._jobs.registry import Registry
-from .._jobs.stored_keys import fair_key_in
-from .._jobs.workflows import jobs_in, unpack
-from .._runs.held_job import Progress
-from .._waiting.gates import WAIT_MARKS
-from .._workflows.nesting import RETRIED
-from ..errors import ArgumentError, SqlQueueError
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import HIDDEN, from_json
+from sqlqueue._arguments.task_payloads import plain_arguments
+from sqlqueue._database.schema import FAR, Query, Tables
+from sqlqueue._database.versions import has_v2, missing_job_columns
+from sqlqueue._driver.states import Reservation
+from sqlqueue._finished.attempts import AttemptError, read_errors
+from sqlqueue._finished.recording import redacted
+from sqlqueue._jobs.failure import NOT_RECORDED
+from sqlqueue._jobs.own_headers import CHECKPOINT, without_own_headers
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.stored_keys import fair_key_in
+from sqlqueue._jobs.workflows import jobs_in, unpack
+from sqlqueue._runs.held_job import Progress
+from sqlqueue._waiting.gates import WAIT_MARKS
+from sqlqueue._workflows.nesting import RETRIED
+from sqlqueue.errors import ArgumentError, SqlQueueError
+
 from .states import FINISHED, is_kept, state_of
 from .step_queries import StepInfo
 from .task_details import result_location, task_id_of

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from .._database.connections.reporting import OutOfTime
+from sqlqueue._database.connections.reporting import OutOfTime
 
 __all__ = ["MAX_CACHE_SECONDS", "Cache", "unless_out_of_time"]
 

@@ -11,19 +11,20 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import from_json, read_value
-from .._database import now
-from .._database.connections.reporting import reporting
-from .._database.queue_database import QueueDatabase
-from .._driver.states import has_lease
-from .._finished.statistics import JobStats, read_job_stats
-from .._jobs.backoff import seconds
-from .._jobs.options import Key, check_id, check_integer, check_queue_name
-from .._jobs.own_headers import CHILD, STEPS
-from .._jobs.registry import Registry
-from .._steps.children import parent_of
-from ..errors import ArgumentError
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import from_json, read_value
+from sqlqueue._database import now
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._driver.states import has_lease
+from sqlqueue._finished.statistics import JobStats, read_job_stats
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.options import Key, check_id, check_integer, check_queue_name
+from sqlqueue._jobs.own_headers import CHILD, STEPS
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._steps.children import parent_of
+from sqlqueue.errors import ArgumentError
+
 from .job_filter import JobFilter
 from .job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .polling import poll_intervals

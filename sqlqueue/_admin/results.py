@@ -14,16 +14,17 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from .._arguments.annotations import UnsupportedAnnotation
-from .._arguments.serialization import read_value
-from .._database.queue_database import QueueDatabase
-from .._database.versions import require_v2
-from .._finished.expiry import TOMBSTONE
-from .._jobs.backoff import seconds
-from .._jobs.context import current_run
-from .._jobs.options import check_id, check_job_name
-from .._jobs.registry import Registry
-from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
+from sqlqueue._arguments.annotations import UnsupportedAnnotation
+from sqlqueue._arguments.serialization import read_value
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.versions import require_v2
+from sqlqueue._finished.expiry import TOMBSTONE
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.context import current_run
+from sqlqueue._jobs.options import check_id, check_job_name
+from sqlqueue._jobs.registry import Registry
+from sqlqueue.errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
+
 from .batch_queries import get_batch
 from .polling import poll_intervals
 from .records import JobRecord, read_job, record_of

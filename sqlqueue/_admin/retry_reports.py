@@ -10,11 +10,12 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from .._database.connections.reporting import reporting
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._jobs.failure import Reason
-from .._lifecycle.retries import retry_failed
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._lifecycle.retries import retry_failed
+
 from .failed_queries import queues_of_failed
 from .job_filter import JobFilter
 from .workers import describe_unserved, unserved_queues

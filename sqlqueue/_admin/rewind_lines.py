@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from .._jobs.steps import Kind
-from .._lifecycle.rewinding import Rewind
-from .._steps.forgetting import StepRow
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._lifecycle.rewinding import Rewind
+from sqlqueue._steps.forgetting import StepRow
 
 __all__ = ["describe_rewind"]
 

@@ -14,11 +14,12 @@ from typing import TypeVar
 
 import sqlalchemy as sa
 
-from .._database import after, consumer_engine, database_of, missing_file
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._database.shards import has_row
-from ..errors import OptionError
+from sqlqueue._database import after, consumer_engine, database_of, missing_file
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.shards import has_row
+from sqlqueue.errors import OptionError
+
 from .shards import ask_shards
 
 __all__ = ["check_shard_is_distinct", "marked"]

@@ -15,15 +15,15 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from .._arguments.annotations import UnsupportedAnnotation
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import MESSAGE, Serializer, from_json
-from .._arguments.untyped import split
-from .._jobs.options import JOB_NAME
-from .._jobs.stored_keys import stored_order
-from .._jobs.task_ids import job_id_in
-from .._jobs.wording import type_name
-from ..errors import ArgumentError, OptionError
+from sqlqueue._arguments.annotations import UnsupportedAnnotation
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import MESSAGE, Serializer, from_json
+from sqlqueue._arguments.untyped import split
+from sqlqueue._jobs.options import JOB_NAME
+from sqlqueue._jobs.stored_keys import stored_order
+from sqlqueue._jobs.task_ids import job_id_in
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
 

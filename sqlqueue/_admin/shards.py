@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from ..errors import UnusableDatabase
+from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["COUNT_TIME_LIMIT", "PATIENCE", "ask_shards"]
 

@@ -9,11 +9,11 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from .._database import now
-from .._database.schema import FAR, Tables, built_once
-from .._driver.states import SUSPENSIONS, has_lease, is_parked, waits_for
-from .._finished.expiry import TOMBSTONE
-from ..errors import OptionError
+from sqlqueue._database import now
+from sqlqueue._database.schema import FAR, Tables, built_once
+from sqlqueue._driver.states import SUSPENSIONS, has_lease, is_parked, waits_for
+from sqlqueue._finished.expiry import TOMBSTONE
+from sqlqueue.errors import OptionError
 
 __all__ = [
     "FINISHED",

@@ -13,17 +13,17 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN, read_value
-from .._database import in_groups
-from .._database.schema import Query, Tables
-from .._database.versions import has_v4
-from .._jobs.failure import NOT_RECORDED, one_line
-from .._jobs.steps import Kind
-from .._steps.mailboxes import kind_of_row
-from .._steps.records import SECRET, WAITING, split_name
-from .._steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
-from ..errors import ArgumentError
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import HIDDEN, read_value
+from sqlqueue._database import in_groups
+from sqlqueue._database.schema import Query, Tables
+from sqlqueue._database.versions import has_v4
+from sqlqueue._jobs.failure import NOT_RECORDED, one_line
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._steps.mailboxes import kind_of_row
+from sqlqueue._steps.records import SECRET, WAITING, split_name
+from sqlqueue._steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["SignalInfo", "StepInfo", "jobs_with_key", "list_steps", "open_waits", "untaken_signals"]
 

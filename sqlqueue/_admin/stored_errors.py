@@ -8,11 +8,12 @@ import shlex
 
 import sqlalchemy as sa
 
-from .._database import has_steps, in_groups
-from .._database.schema import Tables
-from .._database.versions import has_v4
-from .._jobs.steps import Kind
-from .._steps.records import FAILED, split_name
+from sqlqueue._database import has_steps, in_groups
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import has_v4
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._steps.records import FAILED, split_name
+
 from .failed_queries import Conditions
 
 __all__ = ["describe_replay", "find_stored_errors"]

@@ -9,12 +9,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import RESERVED, from_json
-from .._arguments.task_payloads import task_entry
-from .._jobs.registry import Registry
-from .._jobs.task_ids import made_up_id
-from .._jobs.tasks import ADAPTER_JOBS, Task
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import RESERVED, from_json
+from sqlqueue._arguments.task_payloads import task_entry
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.task_ids import made_up_id
+from sqlqueue._jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue.errors import ArgumentError
+
 from .states import FINISHED
 
 __all__ = ["result_location", "task_id_of"]

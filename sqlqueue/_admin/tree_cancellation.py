@@ -11,10 +11,10 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from .._database.queue_database import QueueDatabase
-from .._lifecycle.cancelling import Cancelled
-from .._steps.descendants import joins_of, read_level
-from ..errors import LockTimeout
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._lifecycle.cancelling import Cancelled
+from sqlqueue._steps.descendants import joins_of, read_level
+from sqlqueue.errors import LockTimeout
 
 __all__ = ["TreeCancellation"]
 

@@ -9,13 +9,13 @@ from contextlib import suppress
 from types import UnionType
 from typing import Any, NamedTuple, Union, get_args, get_origin
 
-from .._arguments.annotations import unwrap
-from .._arguments.codec_choice import is_untyped
-from .._arguments.json_codecs import JSON, Misfit
-from .._arguments.serialization import Serializer, shown_name
-from .._arguments.untyped import restore
-from .._jobs.typed_values import parse_value
-from ..errors import ArgumentError
+from sqlqueue._arguments.annotations import unwrap
+from sqlqueue._arguments.codec_choice import is_untyped
+from sqlqueue._arguments.json_codecs import JSON, Misfit
+from sqlqueue._arguments.serialization import Serializer, shown_name
+from sqlqueue._arguments.untyped import restore
+from sqlqueue._jobs.typed_values import parse_value
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["TypedText", "read_argument", "takes_anything"]
 

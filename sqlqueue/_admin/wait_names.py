@@ -9,9 +9,10 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._driver.states import SUSPENSIONS, WAIT_PREFIX, Reservation
-from .._waiting.gates import name_of_gate
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import SUSPENSIONS, WAIT_PREFIX, Reservation
+from sqlqueue._waiting.gates import name_of_gate
+
 from .display import subject_of
 from .records import JobRecord
 from .step_queries import StepInfo, open_waits

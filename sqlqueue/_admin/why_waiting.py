@@ -8,12 +8,13 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import HIDDEN
-from .._database.controls import list_controls, paused_queues
-from .._database.schema import Tables
-from .._driver.states import Reservation
-from .._waiting.gates import find_blockers
-from .._workflows.nesting import stopped_batches
+from sqlqueue._arguments.serialization import HIDDEN
+from sqlqueue._database.controls import list_controls, paused_queues
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import Reservation
+from sqlqueue._waiting.gates import find_blockers
+from sqlqueue._workflows.nesting import stopped_batches
+
 from .display import describe_wait
 from .records import JobRecord
 from .states import QUEUED

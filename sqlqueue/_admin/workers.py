@@ -13,12 +13,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, now, queue_list
-from .._database.controls import TROUBLE, remove_control, set_control
-from .._database.expressions import microseconds
-from .._database.heartbeats import OVERDUE
-from .._database.schema import Query, Tables, built_once
-from .._version import __version__
+from sqlqueue._database import after, database_of, now, queue_list
+from sqlqueue._database.controls import TROUBLE, remove_control, set_control
+from sqlqueue._database.expressions import microseconds
+from sqlqueue._database.heartbeats import OVERDUE
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._version import __version__
 
 __all__ = [
     "DEAD_AFTER",

@@ -13,7 +13,8 @@ from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
 from typing import Any
 
-from ..errors import ArgumentError
+from sqlqueue.errors import ArgumentError
+
 from .class_codecs import exact_seconds
 from .json_codecs import JSON, JSON_TYPES
 from .serialization import RESERVED, Serializer, encode_untyped, read_value, to_json, with_types, write_value

@@ -19,7 +19,8 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
-from .._jobs.wording import class_name, type_name
+from sqlqueue._jobs.wording import class_name, type_name
+
 from .annotations import UnsupportedAnnotation, is_row
 from .json_codecs import (
     JSON,

@@ -17,9 +17,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from .._jobs.extras import install_command
-from .._jobs.wording import type_name
-from ..errors import ArgumentError, NotConfigured, OptionError
+from sqlqueue._jobs.extras import install_command
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import ArgumentError, NotConfigured, OptionError
+
 from .serialization import HIDDEN, RESERVED, from_json, to_json
 
 __all__ = ["KEYED_PREFIX", "PLACEHOLDERS", "PRECAUTION", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]

@@ -13,7 +13,8 @@ from functools import partial
 from math import isfinite
 from typing import Any, TypeAlias
 
-from .._jobs.wording import type_name
+from sqlqueue._jobs.wording import type_name
+
 from .annotations import is_row
 
 __all__ = [

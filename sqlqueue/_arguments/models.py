@@ -8,7 +8,8 @@ from dataclasses import is_dataclass
 from enum import Enum
 from typing import Any
 
-from ..errors import ArgumentError
+from sqlqueue.errors import ArgumentError
+
 from .annotations import UnsupportedAnnotation
 from .json_codecs import MAX_LEVELS, NOT_SERIALIZABLE
 from .serialization import Serializer, read_value, write_value

@@ -17,8 +17,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NoReturn
 
-from .._jobs.wording import type_name
-from ..errors import ArgumentError
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import ArgumentError
+
 from .abstract_containers import with_plain_containers
 from .annotations import UnsupportedAnnotation, is_row, parts_of
 from .codec_choice import codec_for

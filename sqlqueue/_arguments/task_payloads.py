@@ -16,7 +16,8 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from ..errors import ArgumentError
+from sqlqueue.errors import ArgumentError
+
 from .json_codecs import JSON, MAX_LEVELS, Misfit
 from .serialization import MESSAGE, RESERVED, REST, TASK, to_json, with_types, without_reserved
 from .untyped import UNTYPED_CODEC, split

@@ -7,11 +7,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from .._driver.claim import undo_lease
-from .._jobs.delivery import Delivery
-from .._lifecycle.transition import Transition
-from .._unique.freeing import free_keys_at_start
-from .._waiting.gate import gated
+from sqlqueue._driver.claim import undo_lease
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._unique.freeing import free_keys_at_start
+from sqlqueue._waiting.gate import gated
+
 from .chunking import Chunker
 from .lanes import Lane
 from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest

@@ -10,12 +10,13 @@ from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from operator import attrgetter
 
-from .._arguments.serialization import from_json
-from .._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
-from .._jobs.chunked import significant_headers
-from .._lifecycle.transition import Transition
-from .._waiting.gate import keys_of
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
+from sqlqueue._jobs.chunked import significant_headers
+from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._waiting.gate import keys_of
+from sqlqueue.errors import ArgumentError
+
 from .lanes import Lane
 from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
 from .screening import Candidate

@@ -14,10 +14,11 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Iterable
 
-from .._driver.claim import ClaimedRow, Lease, lease_due, undo_lease
-from .._driver.claim_filter import ClaimFilter
-from .._jobs.delivery import Delivery
-from .._lifecycle.transition import Transition
+from sqlqueue._driver.claim import ClaimedRow, Lease, lease_due, undo_lease
+from sqlqueue._driver.claim_filter import ClaimFilter
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._lifecycle.transition import Transition
+
 from .admitting import Admitted, admit, admit_ungated
 from .finding.search import Search
 from .lanes import Lane

@@ -11,14 +11,15 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from .._database.queue_database import QueueDatabase
-from .._jobs.grace import Grace, no_grace
-from .._jobs.registry import Registry
-from .._lifecycle.transition import Transition
-from .._telemetry.event_bus import Listeners
-from .._waiting.locked_keys import LockedKeys
-from .._waiting.pacer import Pacer
-from .._waiting.snapshots import SnapshotWatch
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.grace import Grace, no_grace
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._waiting.locked_keys import LockedKeys
+from sqlqueue._waiting.pacer import Pacer
+from sqlqueue._waiting.snapshots import SnapshotWatch
+
 from .finding.finder import Finder
 from .job_source import JobSource
 from .outcome_writer import OutcomeWriter

@@ -12,25 +12,26 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeAlias
 
-from .._arguments.encryption import MissingKey, TamperedValue
-from .._database import database_of
-from .._database.queue_database import QueueDatabase
-from .._driver.claim import MAX_LEASE, MIN_LEASE
-from .._driver.renew import read_lease_end
-from .._jobs.backoff import seconds
-from .._jobs.delivery import Delivery
-from .._jobs.endings import LEAVING
-from .._jobs.failure import NOT_RECORDED, Failure
-from .._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
-from .._jobs.options import check_integer, check_queue_name
-from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
-from .._jobs.registry import Registry
-from .._jobs.wording import type_name
-from .._lifecycle.transition import FollowUp
-from .._runs.held_job import HeldJob
-from .._runs.report import NO_REPORT, RunReport
-from .._telemetry.event_bus import Listeners
-from ..errors import LockTimeout, OptionError, StaleDelivery
+from sqlqueue._arguments.encryption import MissingKey, TamperedValue
+from sqlqueue._database import database_of
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._driver.claim import MAX_LEASE, MIN_LEASE
+from sqlqueue._driver.renew import read_lease_end
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import LEAVING
+from sqlqueue._jobs.failure import NOT_RECORDED, Failure
+from sqlqueue._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
+from sqlqueue._jobs.options import check_integer, check_queue_name
+from sqlqueue._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._lifecycle.transition import FollowUp
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._runs.report import NO_REPORT, RunReport
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue.errors import LockTimeout, OptionError, StaleDelivery
+
 from .consumer import Consumer, host_name
 from .held_leases import renew_leases
 from .requests import ClaimRequest

@@ -13,19 +13,20 @@ from functools import partial
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import ErrorKind, first_line, is_failover, kind_of
-from .._database.controls import list_controls, paused_queues
-from .._database.errors import may_be_of_one_row
-from .._database.queue_database import QueueDatabase
-from .._database.schema import FAR
-from .._driver.claim import undo_lease
-from .._jobs.delivery import Delivery
-from .._lifecycle.transition import FollowUp, Transition
-from .._telemetry.event_bus import Listeners
-from .._telemetry.logs import log
-from .._waiting.admission import Flushed
-from .._waiting.locked_keys import LockedKeys
-from .._waiting.pacer import Pacer
+from sqlqueue._database import ErrorKind, first_line, is_failover, kind_of
+from sqlqueue._database.controls import list_controls, paused_queues
+from sqlqueue._database.errors import may_be_of_one_row
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import FAR
+from sqlqueue._driver.claim import undo_lease
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._lifecycle.transition import FollowUp, Transition
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._telemetry.logs import log
+from sqlqueue._waiting.admission import Flushed
+from sqlqueue._waiting.locked_keys import LockedKeys
+from sqlqueue._waiting.pacer import Pacer
+
 from .claims import Claim
 from .finding.finder import Finder
 from .finding.search import Search

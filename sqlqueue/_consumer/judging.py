@@ -11,15 +11,16 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
-from .._arguments.serialization import from_json
-from .._database.schema import in_utc
-from .._driver.claim import ClaimedRow, Lease
-from .._driver.claim_filter import MAX_PREFETCH_BYTES
-from .._driver.states import ABANDONED
-from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure, Reason
-from .._jobs.own_headers import STEPS, take_own_headers
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._database.schema import in_utc
+from sqlqueue._driver.claim import ClaimedRow, Lease
+from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES
+from sqlqueue._driver.states import ABANDONED
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import Failure, Reason
+from sqlqueue._jobs.own_headers import STEPS, take_own_headers
+from sqlqueue.errors import ArgumentError
+
 from .lanes import Lane
 
 __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]

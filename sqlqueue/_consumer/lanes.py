@@ -12,8 +12,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import by_ready_index, database_of, now
-from .._database.schema import EARLIEST, Tables, in_utc
+from sqlqueue._database import by_ready_index, database_of, now
+from sqlqueue._database.schema import EARLIEST, Tables, in_utc
 
 __all__ = ["Lane", "find_lanes", "first_due", "in_lane"]
 

@@ -8,9 +8,10 @@ from collections.abc import Callable
 
 import sqlalchemy as sa
 
-from .._database import after, by_ready_index, database_of, in_groups, microseconds
-from .._database.schema import Tables
-from .._driver.states import has_lease, leased_by, lock_leases
+from sqlqueue._database import after, by_ready_index, database_of, in_groups, microseconds
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import has_lease, leased_by, lock_leases
+
 from .lanes import Lane, find_lanes, in_lane
 
 __all__ = ["find_locked_jobs"]

@@ -12,18 +12,19 @@ from functools import partial
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import MAX_IDS_PER_STATEMENT, ErrorKind, kind_of
-from .._database.errors import may_be_of_one_row
-from .._database.queue_database import QueueDatabase
-from .._driver.settle import complete_one
-from .._jobs.delivery import Delivery
-from .._jobs.outcomes import RETURNED, Outcome
-from .._jobs.registry import Registry
-from .._lifecycle.transition import FollowUp, Transition, needs_row
-from .._telemetry.event_bus import Listeners
-from .._waiting.gate import gated
-from .._waiting.gates import rivals_of
-from .._waiting.locked_keys import LockedKeys
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, kind_of
+from sqlqueue._database.errors import may_be_of_one_row
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._driver.settle import complete_one
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.outcomes import RETURNED, Outcome
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._lifecycle.transition import FollowUp, Transition, needs_row
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._waiting.gate import gated
+from sqlqueue._waiting.gates import rivals_of
+from sqlqueue._waiting.locked_keys import LockedKeys
+
 from .claims import Claim
 from .finding.finder import Finder
 from .lanes import Lane

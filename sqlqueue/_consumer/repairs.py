@@ -14,20 +14,21 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from .._database import DATABASE_ERRORS, database_of, first_line, in_groups
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Query, Tables, built_once
-from .._jobs.grace import Grace
-from .._lifecycle.batches import fold_batch
-from .._lifecycle.transition import FollowUp
-from .._telemetry.logs import log
-from .._waiting.admission import Admission, Flushed
-from .._waiting.gate import Key
-from .._waiting.gates import GATES, stalled_keys
-from .._waiting.locked_keys import BATCH, LockedKeys
-from .._waiting.pacer import MAX_PER_ROUND, Pacer
-from .._waiting.snapshots import SnapshotWatch
-from .._workflows.counts import unfolded_batches
+from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, in_groups
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.grace import Grace
+from sqlqueue._lifecycle.batches import fold_batch
+from sqlqueue._lifecycle.transition import FollowUp
+from sqlqueue._telemetry.logs import log
+from sqlqueue._waiting.admission import Admission, Flushed
+from sqlqueue._waiting.gate import Key
+from sqlqueue._waiting.gates import GATES, stalled_keys
+from sqlqueue._waiting.locked_keys import BATCH, LockedKeys
+from sqlqueue._waiting.pacer import MAX_PER_ROUND, Pacer
+from sqlqueue._waiting.snapshots import SnapshotWatch
+from sqlqueue._workflows.counts import unfolded_batches
+
 from .finding.finder import Finder
 
 __all__ = ["Repairs", "waits_in_use"]

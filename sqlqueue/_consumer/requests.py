@@ -11,9 +11,10 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import NamedTuple
 
-from .._driver.claim import ClaimedRow
-from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import Failure
+
 from .judging import Quarantine
 
 __all__ = ["MAX_JOBS_PER_CLAIM", "MAX_ROWS_PER_STATEMENT", "ClaimRequest", "KeyLoad"]

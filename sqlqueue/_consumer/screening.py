@@ -12,29 +12,30 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
-from .._arguments.serialization import RESERVED
-from .._database.schema import in_utc
-from .._driver.claim import ClaimedRow, Lease, undo_lease
-from .._driver.claim_filter import ClaimFilter
-from .._finished.attempts import WORKER_LOST, append_errors
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.failure import Failure, Reason, one_line
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.outcomes import Outcome, Status
-from .._jobs.own_headers import without_own_headers
-from .._lifecycle.cancelling import ending_of
-from .._lifecycle.revoking import REVOKED, find_revoked
-from .._lifecycle.transition import Transition
-from .._telemetry.event_bus import Listeners
-from .._telemetry.logs import log, log_ended
-from .._telemetry.tracing import report_failure
-from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
-from .._waiting.gate import keys_of
-from .._waiting.locked_keys import RECHECK_SECONDS
-from .._workflows.nesting import stopped_batches
-from ..errors import ArgumentError
-from ..events import JobFailed
+from sqlqueue._arguments.serialization import RESERVED
+from sqlqueue._database.schema import in_utc
+from sqlqueue._driver.claim import ClaimedRow, Lease, undo_lease
+from sqlqueue._driver.claim_filter import ClaimFilter
+from sqlqueue._finished.attempts import WORKER_LOST, append_errors
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import Failure, Reason, one_line
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.outcomes import Outcome, Status
+from sqlqueue._jobs.own_headers import without_own_headers
+from sqlqueue._lifecycle.cancelling import ending_of
+from sqlqueue._lifecycle.revoking import REVOKED, find_revoked
+from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._telemetry.logs import log, log_ended
+from sqlqueue._telemetry.tracing import report_failure
+from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
+from sqlqueue._waiting.gate import keys_of
+from sqlqueue._waiting.locked_keys import RECHECK_SECONDS
+from sqlqueue._workflows.nesting import stopped_batches
+from sqlqueue.errors import ArgumentError
+from sqlqueue.events import JobFailed
+
 from .judging import Quarantine, checked_headers, judge, quarantine_of
 from .lanes import Lane
 from .requests import ClaimRequest

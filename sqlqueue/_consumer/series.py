@@ -14,14 +14,15 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.schema import Tables
-from .._driver.claim import undo_lease
-from .._jobs.delivery import Delivery
-from .._lifecycle.transition import Transition
-from .._waiting.gates import rivals_of
-from .._waiting.holds import start_hold
-from .._waiting.releases import WITHOUT_HOLDS, has_worker_of
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.claim import undo_lease
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._waiting.gates import rivals_of
+from sqlqueue._waiting.holds import start_hold
+from sqlqueue._waiting.releases import WITHOUT_HOLDS, has_worker_of
+
 from .lanes import Lane
 from .requests import ClaimRequest
 from .screening import Candidate

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import ErrorKind, database_of, first_line, kind_of
-from .._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
-from .._database.dialects.citus import find_managed_tables, find_missing_identity, find_unsafe_commits
-from .._database.id_counters import find_low_counters
-from .._database.schema import Tables
-from .._driver.claim import probe_claim
+from sqlqueue._database import ErrorKind, database_of, first_line, kind_of
+from sqlqueue._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
+from sqlqueue._database.dialects.citus import find_managed_tables, find_missing_identity, find_unsafe_commits
+from sqlqueue._database.id_counters import find_low_counters
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.claim import probe_claim
 
 __all__ = ["find_obstacle", "find_risks"]
 

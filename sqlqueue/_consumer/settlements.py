@@ -13,25 +13,25 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import wake_workers
-from .._database.schema import Tables
-from .._driver.edit import store_json
-from .._driver.failed import failed_tokens
-from .._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
-from .._driver.states import held_ids, lock_leases, read_leases, returned_token
-from .._finished.attempts import append_errors
-from .._jobs.delivery import Delivery
-from .._jobs.endings import LEAVING, Ending
-from .._jobs.outcomes import Outcome, Status, discard_as_replaced
-from .._lifecycle.findings import store_findings
-from .._lifecycle.rewriting import rewrite_rows
-from .._lifecycle.suspensions import suspension_delays
-from .._lifecycle.transition import Transition, needs_row
-from .._runs.report import NO_REPORT, RunReport
-from .._unique.replaced import lock_replaced
-from .._waiting.admission import Admission
-from .._waiting.gate import keys_of
-from .._waiting.holds import end_holds
+from sqlqueue._database import wake_workers
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.edit import store_json
+from sqlqueue._driver.failed import failed_tokens
+from sqlqueue._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
+from sqlqueue._driver.states import held_ids, lock_leases, read_leases, returned_token
+from sqlqueue._finished.attempts import append_errors
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import LEAVING, Ending
+from sqlqueue._jobs.outcomes import Outcome, Status, discard_as_replaced
+from sqlqueue._lifecycle.findings import store_findings
+from sqlqueue._lifecycle.rewriting import rewrite_rows
+from sqlqueue._lifecycle.suspensions import suspension_delays
+from sqlqueue._lifecycle.transition import Transition, needs_row
+from sqlqueue._runs.report import NO_REPORT, RunReport
+from sqlqueue._unique.replaced import lock_replaced
+from sqlqueue._waiting.admission import Admission
+from sqlqueue._waiting.gate import keys_of
+from sqlqueue._waiting.holds import end_holds
 
 __all__ = ["Results", "Settlement", "settle"]
 

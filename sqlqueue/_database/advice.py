@@ -4,7 +4,8 @@ What to tell an operator about an error of the database.
 
 from __future__ import annotations
 
-from ..errors import UnusableDatabase
+from sqlqueue.errors import UnusableDatabase
+
 from .errors import ErrorKind, first_line, kind_of
 from .versions import HOW_TO_MIGRATE
 

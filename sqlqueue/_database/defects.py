@@ -11,8 +11,9 @@ from typing import Literal, NamedTuple
 
 import sqlalchemy as sa
 
-from .. import migrations
-from ..migrations._catalog import Found, read_catalog
+from sqlqueue import migrations
+from sqlqueue.migrations._catalog import Found, read_catalog
+
 from . import database_of
 from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, OWN_NAME, Tables
 

@@ -11,7 +11,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError, SQLAlchemyError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
-from ..errors import SqlQueueError
+from sqlqueue.errors import SqlQueueError
 
 __all__ = [
     "DATABASE_ERRORS",

@@ -22,8 +22,8 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator, TypeEngine
 
-from ..errors import OptionError
-from ..migrations._create_all import complete_create_all
+from sqlqueue.errors import OptionError
+from sqlqueue.migrations._create_all import complete_create_all
 
 __all__ = [
     "EARLIEST",

@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from ..errors import SqlQueueError
+from sqlqueue.errors import SqlQueueError
+
 from . import DATABASE_ERRORS, consumer_engine, database_of, is_temporary
 from .dialects.server_sessions import end_session, mark_session, sessions_of
 from .queue_database import QueueDatabase

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 
 import sqlalchemy as sa
 
-from ..errors import NotTransactional, OptionError
+from sqlqueue.errors import NotTransactional, OptionError
+
 from . import schema_of
 from .connections.sessions import SHARD, is_sharded, jobs_bind, producer_connection, sync_session
 from .errors import ErrorKind, kind_of

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from .._patches.pools import outside_the_pool
+from sqlqueue._patches.pools import outside_the_pool
+
 from . import database_of
 from .queue_database import QueueDatabase
 

@@ -9,7 +9,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._jobs.own_headers import STEPS
+from sqlqueue._jobs.own_headers import STEPS
+
 from .dialects.base import in_groups
 from .dialects.notifications import channel_of, wake_more, wake_sleepers
 from .dialects.urls import database_of

@@ -10,12 +10,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..errors import UnusableDatabase
-from ..migrations import VERSION, v2, v3, v4
-from ..migrations._indexes import changing_indexes
-from ..migrations._locking import alter_in_use
-from ..migrations._resumable import Resumable
-from ..migrations._script import Script, operations_for
+from sqlqueue.errors import UnusableDatabase
+from sqlqueue.migrations import VERSION, v2, v3, v4
+from sqlqueue.migrations._indexes import changing_indexes
+from sqlqueue.migrations._locking import alter_in_use
+from sqlqueue.migrations._resumable import Resumable
+from sqlqueue.migrations._script import Script, operations_for
+
 from . import database_of
 from .defects import Defect
 from .schema import JOB_COLUMNS_SINCE_V3, Tables

@@ -12,9 +12,10 @@ from weakref import WeakKeyDictionary, WeakSet
 
 import sqlalchemy as sa
 
-from .. import migrations
-from ..errors import UnusableDatabase
-from ..migrations._catalog import has_column, has_last_index, qualified
+from sqlqueue import migrations
+from sqlqueue.errors import UnusableDatabase
+from sqlqueue.migrations._catalog import has_column, has_last_index, qualified
+
 from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables, built_once
 
 __all__ = [

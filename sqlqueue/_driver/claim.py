@@ -19,12 +19,13 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import database_of, microseconds, table_name
-from .._database.cursors import fetch_all, for_driver
-from .._database.dialects import mysql, postgresql, sqlite
-from .._database.dialects.base import text
-from .._database.schema import EARLIEST, Tables, in_utc
-from .._database.versions import has_fair_keys
+from sqlqueue._database import database_of, microseconds, table_name
+from sqlqueue._database.cursors import fetch_all, for_driver
+from sqlqueue._database.dialects import mysql, postgresql, sqlite
+from sqlqueue._database.dialects.base import text
+from sqlqueue._database.schema import EARLIEST, Tables, in_utc
+from sqlqueue._database.versions import has_fair_keys
+
 from .claim_filter import ClaimFilter
 from .states import fence, held_ids, read_leases
 

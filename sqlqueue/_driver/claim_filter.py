@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .._database import Database
-from .._database.schema import FAR
-from .._jobs.stored_keys import fair_prefix
+from sqlqueue._database import Database
+from sqlqueue._database.schema import FAR
+from sqlqueue._jobs.stored_keys import fair_prefix
+
 from .states import ABANDONED, outside_grace
 
 __all__ = ["MAX_PREFETCH_BYTES", "ClaimFilter", "key_range"]

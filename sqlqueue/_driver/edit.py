@@ -9,8 +9,8 @@ from typing import Any, Literal
 
 import sqlalchemy as sa
 
-from .._database import Database, before, database_of
-from .._database.schema import EARLIEST, Instant, Tables, built_once
+from sqlqueue._database import Database, before, database_of
+from sqlqueue._database.schema import EARLIEST, Instant, Tables, built_once
 
 __all__ = [
     "clear_unique_keys",

@@ -14,13 +14,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json, to_json
-from .._database import Database, database_of, now, rows_as_json
-from .._database.schema import Tables, built_once
-from .._database.versions import missing_job_columns
-from .._jobs.endings import Ending
-from .._jobs.failure import CLASS_LENGTH
-from .._jobs.own_headers import CHECKPOINT
+from sqlqueue._arguments.serialization import from_json, to_json
+from sqlqueue._database import Database, database_of, now, rows_as_json
+from sqlqueue._database.schema import Tables, built_once
+from sqlqueue._database.versions import missing_job_columns
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import CLASS_LENGTH
+from sqlqueue._jobs.own_headers import CHECKPOINT
 
 __all__ = [
     "HELD_KEY_UNTIL_STARTED",

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json, to_json
-from .._database import (
+from sqlqueue._arguments.serialization import from_json, to_json
+from sqlqueue._database import (
     after,
     before,
     channel_of,
@@ -28,14 +28,15 @@ from .._database import (
     wake_row_of,
     wake_sleepers,
 )
-from .._database.dialects.postgresql import insert_key
-from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
-from .._database.versions import has_v3, missing_job_columns
-from .._jobs.job import BoundJob
-from .._jobs.own_headers import REPLACES
-from .._jobs.stored_keys import stored_fair_key, stored_order
-from .._jobs.workflows import STANDALONE, Membership
-from ..errors import ArgumentError
+from sqlqueue._database.dialects.postgresql import insert_key
+from sqlqueue._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
+from sqlqueue._database.versions import has_v3, missing_job_columns
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.own_headers import REPLACES
+from sqlqueue._jobs.stored_keys import stored_fair_key, stored_order
+from sqlqueue._jobs.workflows import STANDALONE, Membership
+from sqlqueue.errors import ArgumentError
+
 from .states import is_unstarted
 
 __all__ = [

@@ -9,8 +9,9 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, microseconds
-from .._database.schema import Tables, built_once
+from sqlqueue._database import Database, after, database_of, microseconds
+from sqlqueue._database.schema import Tables, built_once
+
 from .states import held_ids, lock_leases, read_leases, was_claimed_with
 
 __all__ = ["extend_leases", "lost_leases", "read_lease_end"]

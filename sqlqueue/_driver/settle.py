@@ -13,13 +13,14 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, microseconds, now, table_name
-from .._database.cursors import count_changed, for_driver
-from .._database.dialects.base import text
-from .._database.dialects.mysql import MySQL
-from .._database.dialects.postgresql import AMONG_IDS, PostgreSQL, id_array
-from .._database.schema import Query, Tables, built_once
-from .._jobs.delivery import Delivery
+from sqlqueue._database import Database, after, database_of, microseconds, now, table_name
+from sqlqueue._database.cursors import count_changed, for_driver
+from sqlqueue._database.dialects.base import text
+from sqlqueue._database.dialects.mysql import MySQL
+from sqlqueue._database.dialects.postgresql import AMONG_IDS, PostgreSQL, id_array
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.delivery import Delivery
+
 from .states import FENCE, SUSPENSIONS, fence, old_position, returned_token, wait_mark
 
 __all__ = [

@@ -24,9 +24,9 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, by_primary_key, database_of, has_steps, now
-from .._database.schema import FAR, Query, Tables, built_once
-from .._jobs.steps import Kind
+from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
+from sqlqueue._database.schema import FAR, Query, Tables, built_once
+from sqlqueue._jobs.steps import Kind
 
 __all__ = [
     "ABANDONED",

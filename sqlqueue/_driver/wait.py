@@ -12,9 +12,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, has_steps, in_groups, now, wake_workers
-from .._database.schema import FAR, Query, Tables, built_once
-from .._jobs.steps import Kind
+from sqlqueue._database import Database, database_of, has_steps, in_groups, now, wake_workers
+from sqlqueue._database.schema import FAR, Query, Tables, built_once
+from sqlqueue._jobs.steps import Kind
+
 from .states import ABANDONED, PARKED, has_lease, is_parked, is_unstarted, old_position, wait_mark
 
 __all__ = ["lock_delayed", "make_due", "make_new_jobs_due", "mark_abandoned", "park", "unpark", "wake_suspended"]

@@ -12,15 +12,16 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, is_temporary
-from .._database.schema import Tables
-from .._database.versions import has_v2, require_v2
-from .._driver.states import fence
-from .._jobs.outcomes import NotStarted
-from .._jobs.own_headers import CHECKPOINT
-from .._runs.halting import Halted, halt
-from .._runs.handler_run import HandlerRun
-from ..errors import StaleDelivery
+from sqlqueue._database import database_of, is_temporary
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import has_v2, require_v2
+from sqlqueue._driver.states import fence
+from sqlqueue._jobs.outcomes import NotStarted
+from sqlqueue._jobs.own_headers import CHECKPOINT
+from sqlqueue._runs.halting import Halted, halt
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue.errors import StaleDelivery
+
 from .run_writes import halt_as_stale, halt_if_stopping, update_own_row, write_when_connected
 
 __all__ = ["load_cursor", "save_checkpoint"]

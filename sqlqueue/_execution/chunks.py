@@ -13,17 +13,17 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any
 
-from .._arguments.serialization import RESERVED, from_json
-from .._jobs.chunked import significant_headers
-from .._jobs.delivery import Delivery
-from .._jobs.failure import Reason, one_line
-from .._jobs.faults import RETRY_DELAY, fault_of, retry_for_free
-from .._jobs.findings import Fault
-from .._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
-from .._jobs.registry import Registry
-from .._runs.handler_run import HandlerRun, Host
-from .._runs.held_job import HeldJob
-from .._waiting.gate import Key, lines_of
+from sqlqueue._arguments.serialization import RESERVED, from_json
+from sqlqueue._jobs.chunked import significant_headers
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import Reason, one_line
+from sqlqueue._jobs.faults import RETRY_DELAY, fault_of, retry_for_free
+from sqlqueue._jobs.findings import Fault
+from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._runs.handler_run import HandlerRun, Host
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._waiting.gate import Key, lines_of
 
 __all__ = ["into_runs", "run_chunk"]
 

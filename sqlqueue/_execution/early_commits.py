@@ -11,10 +11,10 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .._jobs.context import current_run
-from .._patches.sessions import replacing_commit
-from .._runs.halting import note_mistake
-from ..errors import NotTransactional
+from sqlqueue._jobs.context import current_run
+from sqlqueue._patches.sessions import replacing_commit
+from sqlqueue._runs.halting import note_mistake
+from sqlqueue.errors import NotTransactional
 
 __all__ = ["refusing_commits"]
 

@@ -16,7 +16,8 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
 
-from .._telemetry.logs import log
+from sqlqueue._telemetry.logs import log
+
 from .blocking_calls import BlockingCalls
 from .lifespan import Lifespan, LifespanFactory
 from .loop_pools import use_separate_pools

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, ParamSpec, TypeVar
 
-from ..errors import JobTimeout
+from sqlqueue.errors import JobTimeout
+
 from .fragile_code import is_closing_chord
 from .timeouts import BUSY_PAUSE, Watch, format_stack, frames_from
 

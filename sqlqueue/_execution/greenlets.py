@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from sqlalchemy.util.concurrency import greenlet_spawn, in_greenlet
 
-from .._database.connections.awaiting import await_only
+from sqlqueue._database.connections.awaiting import await_only
 
 __all__ = ["GREENLET_CALLS", "await_only", "can_await", "greenlet_spawn"]
 

@@ -12,32 +12,33 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any, NoReturn, Protocol
 
-from .._arguments.encryption import MissingKey, TamperedValue
-from .._arguments.serialization import RESERVED, to_json
-from .._arguments.task_payloads import task_entry
-from .._database.connections import zope
-from .._database.connections.session_watch import session_watcher
-from .._database.queue_database import QueueDatabase
-from .._finished.recording import encode_result
-from .._jobs.chunked import ChunkedJob, ItemOutcomes
-from .._jobs.context import CallNext, JobContext, Layer, context_of, make_current
-from .._jobs.faults import blame, judge_undecrypted
-from .._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
-from .._jobs.outcomes import RETURNED, Discard, Release
-from .._jobs.registry import Registry
-from .._jobs.signature import Signature
-from .._jobs.tasks import Interrupted, Task
-from .._lifecycle.in_handler import complete_in_handler
-from .._producer.pusher import Pusher
-from .._producer.run_sessions import sessions_of
-from .._runs.collaborators import BlockingCaller
-from .._runs.halting import Halted
-from .._runs.handler_run import HandlerRun
-from .._runs.held_job import HeldJob
-from .._telemetry import tracing
-from ..errors import JobTimeout
-from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
-from ..middleware.keys import free_key_at_start
+from sqlqueue._arguments.encryption import MissingKey, TamperedValue
+from sqlqueue._arguments.serialization import RESERVED, to_json
+from sqlqueue._arguments.task_payloads import task_entry
+from sqlqueue._database.connections import zope
+from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._finished.recording import encode_result
+from sqlqueue._jobs.chunked import ChunkedJob, ItemOutcomes
+from sqlqueue._jobs.context import CallNext, JobContext, Layer, context_of, make_current
+from sqlqueue._jobs.faults import blame, judge_undecrypted
+from sqlqueue._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
+from sqlqueue._jobs.outcomes import RETURNED, Discard, Release
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._jobs.tasks import Interrupted, Task
+from sqlqueue._lifecycle.in_handler import complete_in_handler
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._producer.run_sessions import sessions_of
+from sqlqueue._runs.collaborators import BlockingCaller
+from sqlqueue._runs.halting import Halted
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry import tracing
+from sqlqueue.errors import JobTimeout
+from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
+from sqlqueue.middleware.keys import free_key_at_start
+
 from .adapters import LoopInThread, adapted
 from .event_loop import HandlerLoop
 from .gevent_timeouts import GreenletWatch, threads_are_greenlets

@@ -10,13 +10,13 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
-from .._database.errors import is_lack_of_connection
-from .._jobs.backoff import InvalidDelay, read_delay
-from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure, Reason, chain, is_one_of, one_line
-from .._jobs.faults import blame, retry_for_free, use_attempt
-from .._jobs.findings import EXCUSED, Fault
-from .._jobs.outcomes import (
+from sqlqueue._database.errors import is_lack_of_connection
+from sqlqueue._jobs.backoff import InvalidDelay, read_delay
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import Failure, Reason, chain, is_one_of, one_line
+from sqlqueue._jobs.faults import blame, retry_for_free, use_attempt
+from sqlqueue._jobs.findings import EXCUSED, Fault
+from sqlqueue._jobs.outcomes import (
     DONE,
     Discard,
     Fail,
@@ -31,12 +31,13 @@ from .._jobs.outcomes import (
     cause_of,
     fail_if_too_late,
 )
-from .._jobs.registry import Registry
-from .._jobs.wording import duration_text
-from .._runs.halting import Halted
-from .._runs.held_job import HeldJob
-from .._telemetry.logs import log
-from ..errors import JobTimeout, StaleDelivery
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue._runs.halting import Halted
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import JobTimeout, StaleDelivery
+
 from .steps.history import StepFailed
 
 __all__ = [

@@ -11,14 +11,14 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from .._jobs.context import context_of, make_current
-from .._jobs.delivery import Delivery
-from .._jobs.registry import Registry
-from .._jobs.throttles import Throttle
-from .._runs.handler_run import HandlerRun, Host
-from .._runs.held_job import HeldJob
-from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
-from ..middleware.keys import Throttling
+from sqlqueue._jobs.context import context_of, make_current
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._runs.handler_run import HandlerRun, Host
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
+from sqlqueue.middleware.keys import Throttling
 
 __all__ = ["declared_throttles", "find_limits"]
 

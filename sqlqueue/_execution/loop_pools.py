@@ -17,8 +17,9 @@ from weakref import WeakSet
 
 from sqlalchemy.pool import Pool
 
-from .._patches.checkouts import wrap_async_pools
-from .._patches.pools import AsyncShrinkingPool, copies_of, copy_pool
+from sqlqueue._patches.checkouts import wrap_async_pools
+from sqlqueue._patches.pools import AsyncShrinkingPool, copies_of, copy_pool
+
 from .greenlets import await_only, can_await, greenlet_spawn
 
 __all__ = ["has_separate_pools", "use_separate_pools"]

@@ -8,11 +8,11 @@ import time
 
 from sqlalchemy.exc import OperationalError
 
-from .._database import ErrorKind, kind_of
-from .._database.errors import is_busy_database
-from .._jobs.faults import RETRY_DELAY
-from .._runs.handler_run import HandlerRun
-from .._runs.held_job import CANCELLED
+from sqlqueue._database import ErrorKind, kind_of
+from sqlqueue._database.errors import is_busy_database
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._runs.held_job import CANCELLED
 
 __all__ = ["Patience"]
 

@@ -18,9 +18,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool, QueuePool
 
-from .._database.connections.async_engines import pool_capacity
-from .._database.connections.sessions import is_sharded, jobs_bind
-from .._database.schema import Tables
+from sqlqueue._database.connections.async_engines import pool_capacity
+from sqlqueue._database.connections.sessions import is_sharded, jobs_bind
+from sqlqueue._database.schema import Tables
+
 from .greenlets import await_only
 from .loop_pools import has_separate_pools
 

@@ -11,14 +11,14 @@ from typing import Any, NoReturn, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database.errors import is_lack_of_connection
-from .._database.schema import Tables
-from .._driver.own_row import update_row
-from .._jobs.failure import chain
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.outcomes import Release
-from .._runs.halting import Halted, halt
-from .._runs.handler_run import HandlerRun
+from sqlqueue._database.errors import is_lack_of_connection
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.own_row import update_row
+from sqlqueue._jobs.failure import chain
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.outcomes import Release
+from sqlqueue._runs.halting import Halted, halt
+from sqlqueue._runs.handler_run import HandlerRun
 
 __all__ = [
     "halt_as_stale",

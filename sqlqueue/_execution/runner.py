@@ -18,14 +18,15 @@ from functools import partial
 
 from sqlalchemy import Pool, event
 
-from .._database.connections.invalidation import release_locks
-from .._jobs.failure import forget_variables, shortened
-from .._jobs.faults import SETUP_RETRY_DELAY
-from .._jobs.outcomes import RETURNED, Outcome, Status, cause_of
-from .._jobs.own_headers import CHECKPOINT
-from .._runs.collaborators import BlockingCaller
-from .._runs.handler_run import HandlerRun
-from .._telemetry.tracing import REPORT_SECONDS
+from sqlqueue._database.connections.invalidation import release_locks
+from sqlqueue._jobs.failure import forget_variables, shortened
+from sqlqueue._jobs.faults import SETUP_RETRY_DELAY
+from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status, cause_of
+from sqlqueue._jobs.own_headers import CHECKPOINT
+from sqlqueue._runs.collaborators import BlockingCaller
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._telemetry.tracing import REPORT_SECONDS
+
 from .checkpoints import load_cursor
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import greenlet_spawn

@@ -19,14 +19,15 @@ from itertools import islice
 from types import FrameType
 from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 
-from .._jobs.wording import duration_text
-from .._telemetry.logs import log
-from .._telemetry.tracing import untraced
-from ..errors import JobTimeout
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue._telemetry.logs import log
+from sqlqueue._telemetry.tracing import untraced
+from sqlqueue.errors import JobTimeout
+
 from .fragile_code import is_fragile
 
 if TYPE_CHECKING:
-    from .._jobs.delivery import Delivery
+    from sqlqueue._jobs.delivery import Delivery
 
 __all__ = [
     "BUSY_PAUSE",

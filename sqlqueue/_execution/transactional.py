@@ -16,26 +16,27 @@ from typing import TypeAlias, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .._database import database_of, failover_during, is_temporary
-from .._database.connections.addresses import Likeness
-from .._database.connections.sessions import producer_connection
-from .._database.dialects.orphans import mark, unmark
-from .._database.errors import is_lock_timeout, is_serialization_failure
-from .._database.heartbeats import overdue_workers
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._database.shards import has_row, leads_elsewhere
-from .._driver.own_row import lock_deliveries, lock_delivery
-from .._driver.states import was_claimed_with
-from .._jobs.failure import chain
-from .._jobs.findings import Fault
-from .._jobs.outcomes import NotStarted
-from .._lifecycle.in_handler import needs_lock
-from .._runs.collaborators import BlockingCaller
-from .._runs.handler_run import HandlerRun, Store
-from .._runs.held_job import HeldJob
-from .._telemetry.logs import log
-from ..errors import NotTransactional, StaleDelivery
+from sqlqueue._database import database_of, failover_during, is_temporary
+from sqlqueue._database.connections.addresses import Likeness
+from sqlqueue._database.connections.sessions import producer_connection
+from sqlqueue._database.dialects.orphans import mark, unmark
+from sqlqueue._database.errors import is_lock_timeout, is_serialization_failure
+from sqlqueue._database.heartbeats import overdue_workers
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.shards import has_row, leads_elsewhere
+from sqlqueue._driver.own_row import lock_deliveries, lock_delivery
+from sqlqueue._driver.states import was_claimed_with
+from sqlqueue._jobs.failure import chain
+from sqlqueue._jobs.findings import Fault
+from sqlqueue._jobs.outcomes import NotStarted
+from sqlqueue._lifecycle.in_handler import needs_lock
+from sqlqueue._runs.collaborators import BlockingCaller
+from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import NotTransactional, StaleDelivery
+
 from .early_commits import refusing_commits
 from .greenlets import await_only, can_await
 from .handler_sessions import HandlerSession, SessionType, open_within_share

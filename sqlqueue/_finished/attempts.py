@@ -11,10 +11,10 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from .._database import Database, by_primary_key, database_of, in_groups, now
-from .._database.schema import Query, Tables, built_once
-from .._database.versions import has_v2
-from .._driver.edit import store_json
+from sqlqueue._database import Database, by_primary_key, database_of, in_groups, now
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._database.versions import has_v2
+from sqlqueue._driver.edit import store_json
 
 __all__ = ["WORKER_LOST", "AttemptError", "append_errors", "read_errors"]
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, has_steps, microseconds
-from .._database.schema import Tables
-from .._database.versions import missing_job_columns
+from sqlqueue._database import after, database_of, has_steps, microseconds
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import missing_job_columns
 
 __all__ = ["TOMBSTONE", "delete_expired"]
 

@@ -11,20 +11,20 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.encryption import is_encrypted
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import HIDDEN, RESERVED, from_json, to_json, without_reserved, write_value
-from .._arguments.task_payloads import kept_entry, task_entry
-from .._database import Database, after, database_of, microseconds
-from .._database.schema import Tables, built_once
-from .._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
-from .._driver.states import leased_by
-from .._jobs.endings import Ending
-from .._jobs.outcomes import Status
-from .._jobs.registry import Registry
-from .._jobs.signature import Signature
-from .._telemetry.logs import log
-from ..errors import ArgumentError, SqlQueueError
+from sqlqueue._arguments.encryption import is_encrypted
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import HIDDEN, RESERVED, from_json, to_json, without_reserved, write_value
+from sqlqueue._arguments.task_payloads import kept_entry, task_entry
+from sqlqueue._database import Database, after, database_of, microseconds
+from sqlqueue._database.schema import Tables, built_once
+from sqlqueue._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
+from sqlqueue._driver.states import leased_by
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import ArgumentError, SqlQueueError
 
 __all__ = ["encode_result", "record_finished", "redacted"]
 

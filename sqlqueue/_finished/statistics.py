@@ -15,10 +15,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, in_groups, now
-from .._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
-from .._database.versions import has_v2, require_v2
-from .._jobs.outcomes import Status
+from sqlqueue._database import database_of, in_groups, now
+from sqlqueue._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
+from sqlqueue._database.versions import has_v2, require_v2
+from sqlqueue._jobs.outcomes import Status
+
 from .histogram import Histogram
 
 __all__ = [

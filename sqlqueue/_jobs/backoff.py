@@ -14,8 +14,9 @@ from decimal import Decimal
 from numbers import Real
 from typing import TypeAlias
 
-from .._telemetry.logs import log
-from ..errors import OptionError
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import OptionError
+
 from .parsing import parse_duration
 from .wording import range_text, type_name
 

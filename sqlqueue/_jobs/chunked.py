@@ -8,9 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from inspect import Parameter
 from typing import Annotated, Any, Self, Unpack, get_args, get_origin
 
-from .._arguments.annotations import UnsupportedAnnotation, unwrap
-from .._arguments.serialization import Sensitive, Serializer
-from ..errors import OptionError, RegistrationError
+from sqlqueue._arguments.annotations import UnsupportedAnnotation, unwrap
+from sqlqueue._arguments.serialization import Sensitive, Serializer
+from sqlqueue.errors import OptionError, RegistrationError
+
 from .job import JobFunction, PushTarget
 from .options import HandlerOptions, PushOptions, PushOptionValues, check_integer
 from .outcomes import Outcome

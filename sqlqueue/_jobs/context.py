@@ -15,11 +15,12 @@ from functools import partial, wraps
 from types import MappingProxyType
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast, overload
 
-from .._arguments.serialization import Serializer, read_value, write_value
-from .._runs.halting import fail_job
-from .._runs.handler_run import HandlerRun
-from .._runs.held_job import Progress
-from ..errors import ArgumentError, OptionError
+from sqlqueue._arguments.serialization import Serializer, read_value, write_value
+from sqlqueue._runs.halting import fail_job
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._runs.held_job import Progress
+from sqlqueue.errors import ArgumentError, OptionError
+
 from .backoff import Backoff
 from .outcomes import Release
 from .session_types import AsyncTransaction, Transaction

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from .._runs.report import NO_REPORT, RunReport
+from sqlqueue._runs.report import NO_REPORT, RunReport
+
 from .delivery import Delivery, Lineage
 from .failure import Failure
 from .outcomes import Outcome, Status

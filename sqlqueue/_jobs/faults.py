@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .._arguments.encryption import MissingKey, TamperedValue
-from .._runs.held_job import HeldJob
-from .._telemetry.logs import log
+from sqlqueue._arguments.encryption import MissingKey, TamperedValue
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log
+
 from .backoff import Exponential, delay_after
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line

@@ -9,9 +9,10 @@ from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import TypeVar
 
-from .._deprecated import HeadersNames
-from .._telemetry import tracing
-from .._telemetry.event_bus import complain, plain_function
+from sqlqueue._deprecated import HeadersNames
+from sqlqueue._telemetry import tracing
+from sqlqueue._telemetry.event_bus import complain, plain_function
+
 from .context import Layer
 from .options import PushOptions
 

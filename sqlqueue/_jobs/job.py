@@ -10,8 +10,9 @@ from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar
 
-from .._arguments.serialization import to_json
-from ..errors import ArgumentError, RegistrationError
+from sqlqueue._arguments.serialization import to_json
+from sqlqueue.errors import ArgumentError, RegistrationError
+
 from .context import JobContext
 from .options import NO_PUSH_OPTIONS, HandlerOptions, Key, PushOptions, PushOptionValues, check_text
 from .own_headers import CHECKPOINT, FAILURE_OF, without_own_headers

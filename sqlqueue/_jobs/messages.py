@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import uuid
 
-from .._arguments.serialization import to_json
+from sqlqueue._arguments.serialization import to_json
+
 from .chunked import ITEM
 from .job import BoundJob
 from .stored_keys import Spellings

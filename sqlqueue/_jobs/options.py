@@ -17,7 +17,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
+
 from .backoff import Backoff, Exponential, seconds
 from .middleware import Around
 from .own_headers import TIMEOUT, without_own_headers

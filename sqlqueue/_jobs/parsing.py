@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from functools import cache
 from zoneinfo import ZoneInfo, available_timezones
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
 
 __all__ = ["MONTHS", "parse_duration", "parse_size", "parse_timestamp", "parse_timezone", "tidy"]
 

@@ -11,13 +11,14 @@ from contextlib import AbstractAsyncContextManager
 from functools import lru_cache, partial
 from typing import Any, Protocol
 
-from .._arguments.annotations import UnsupportedAnnotation, is_event_class
-from .._arguments.argument_keys import arguments_key, literal_arguments_key
-from .._arguments.encryption import Keyring, is_encrypted
-from .._arguments.serialization import RESERVED, Serializer, from_json, to_json
-from .._arguments.task_payloads import arguments_only, task_entry
-from .._telemetry.logs import JobWarnings
-from ..errors import OptionError, RegistrationError, UnknownJob
+from sqlqueue._arguments.annotations import UnsupportedAnnotation, is_event_class
+from sqlqueue._arguments.argument_keys import arguments_key, literal_arguments_key
+from sqlqueue._arguments.encryption import Keyring, is_encrypted
+from sqlqueue._arguments.serialization import RESERVED, Serializer, from_json, to_json
+from sqlqueue._arguments.task_payloads import arguments_only, task_entry
+from sqlqueue._telemetry.logs import JobWarnings
+from sqlqueue.errors import OptionError, RegistrationError, UnknownJob
+
 from .backoff import Backoff
 from .chunked import ChunkedJob
 from .context import Layer

@@ -13,14 +13,14 @@ from threading import RLock
 from types import GenericAlias, UnionType
 from typing import Annotated, Any, Optional, ParamSpecArgs, ParamSpecKwargs, TypeVar, Union, get_args, get_origin
 
-from .._arguments.annotation_fit import fits
-from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
-from .._arguments.argument_keys import arguments_key, literal_arguments_key, payload_in_full
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import MESSAGE, RESERVED, REST, Serializer, shown_name, with_types
-from .._arguments.task_payloads import native_call, task_entry
-from .._telemetry.logs import warn
-from ..errors import ArgumentError, RegistrationError
+from sqlqueue._arguments.annotation_fit import fits
+from sqlqueue._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
+from sqlqueue._arguments.argument_keys import arguments_key, literal_arguments_key, payload_in_full
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import MESSAGE, RESERVED, REST, Serializer, shown_name, with_types
+from sqlqueue._arguments.task_payloads import native_call, task_entry
+from sqlqueue._telemetry.logs import warn
+from sqlqueue.errors import ArgumentError, RegistrationError
 
 __all__ = ["VARIADIC", "Signature", "UnresolvedAnnotations", "signature_of", "supplies"]
 

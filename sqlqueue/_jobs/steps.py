@@ -17,9 +17,10 @@ from itertools import count
 from typing import Any, NamedTuple, NoReturn, Protocol, TypeAlias
 from weakref import WeakKeyDictionary
 
-from .._arguments.annotations import parts_of
-from .._arguments.serialization import Sensitive
-from ..errors import JobTimeout, OptionError, RegistrationError
+from sqlqueue._arguments.annotations import parts_of
+from sqlqueue._arguments.serialization import Sensitive
+from sqlqueue.errors import JobTimeout, OptionError, RegistrationError
+
 from .backoff import MAX_DURATION, Backoff, Exponential, delay_after
 from .failure import is_one_of
 from .outcomes import Discard, Fail, Release, Retry, cause_of

@@ -10,10 +10,11 @@ from functools import partial
 from inspect import Parameter
 from typing import Annotated, Any, Literal, NamedTuple, Optional, Protocol
 
-from .._arguments.annotations import parts_of
-from .._arguments.json_codecs import JSON
-from .._arguments.serialization import REST, Sensitive, Serializer
-from .._arguments.task_payloads import StoredTask, read_task
+from sqlqueue._arguments.annotations import parts_of
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import REST, Sensitive, Serializer
+from sqlqueue._arguments.task_payloads import StoredTask, read_task
+
 from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
 from .signature import VARIADIC, Signature

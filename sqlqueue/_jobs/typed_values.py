@@ -13,8 +13,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NoReturn
 
-from .._arguments.json_codecs import JSON
-from ..errors import OptionError
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue.errors import OptionError
+
 from .parsing import tidy
 
 __all__ = ["parse_value", "syntax_error"]

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar, cast
 
-from ..errors import ArgumentError, OptionError
+from sqlqueue.errors import ArgumentError, OptionError
+
 from .job import NOTHING, BoundJob, Job, Pushable, Pushed, PushTarget
 from .options import PushOptions
 from .wording import type_name

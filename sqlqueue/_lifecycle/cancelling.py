@@ -10,21 +10,22 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json
-from .._arguments.task_payloads import PREFIX
-from .._database import database_of, has_steps, now
-from .._database.controls import CANCEL, set_control
-from .._database.schema import Query, Tables
-from .._driver.states import is_unstarted, reservation_columns
-from .._jobs.endings import Ending
-from .._jobs.failure import Failure, Reason
-from .._jobs.outcomes import Status
-from .._jobs.own_headers import CHILD, REPLACES, STEPS
-from .._runs.held_job import CANCELLED
-from .._steps.children import open_joins
-from .._waiting.holds import start_hold
-from .._workflows.batches import mark_stopped
-from ..errors import ArgumentError, LockTimeout
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._arguments.task_payloads import PREFIX
+from sqlqueue._database import database_of, has_steps, now
+from sqlqueue._database.controls import CANCEL, set_control
+from sqlqueue._database.schema import Query, Tables
+from sqlqueue._driver.states import is_unstarted, reservation_columns
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import Failure, Reason
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.own_headers import CHILD, REPLACES, STEPS
+from sqlqueue._runs.held_job import CANCELLED
+from sqlqueue._steps.children import open_joins
+from sqlqueue._waiting.holds import start_hold
+from sqlqueue._workflows.batches import mark_stopped
+from sqlqueue.errors import ArgumentError, LockTimeout
+
 from .notices import NOTICE_NAMES
 from .transition import Transition
 

@@ -11,14 +11,15 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.dialects.turnstile import note_locked
-from .._database.schema import Tables
-from .._driver.states import is_unstarted
-from .._jobs.endings import Ending
-from .._jobs.registry import Registry
-from .._unique.freeing import FreedKeys
-from .._unique.taking import KEY_ROUNDS
+from sqlqueue._database import database_of
+from sqlqueue._database.dialects.turnstile import note_locked
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import is_unstarted
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._unique.freeing import FreedKeys
+from sqlqueue._unique.taking import KEY_ROUNDS
+
 from .cancelling import ending_of, reading
 from .late_claims import was_claimed_meanwhile
 from .transition import Transition

@@ -13,15 +13,16 @@ from itertools import groupby
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.schema import Tables
-from .._driver.insert import insert_job, insert_jobs
-from .._jobs.job import BoundJob, Pushed
-from .._jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
-from .._unique.taking import KeyPolicy, own_keys
-from .._workflows.batches import insert_batch, set_total
-from .._workflows.counts import fold
-from .._workflows.nesting import stopped_batches
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.insert import insert_job, insert_jobs
+from sqlqueue._jobs.job import BoundJob, Pushed
+from sqlqueue._jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
+from sqlqueue._unique.taking import KeyPolicy, own_keys
+from sqlqueue._workflows.batches import insert_batch, set_total
+from sqlqueue._workflows.counts import fold
+from sqlqueue._workflows.nesting import stopped_batches
+
 from .unique_jobs import choose_keys, insert_unique_job
 
 __all__ = ["Written", "enqueue"]

@@ -9,16 +9,17 @@ from contextlib import nullcontext
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.schema import Tables
-from .._driver.own_row import checked_ctid, delete_row, lock_deliveries, read_unique_key
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.outcomes import DONE, Status
-from .._jobs.registry import Registry
-from .._runs.held_job import HeldJob
-from .._unique.freeing import FreedKeys, free_key_waiting
-from ..errors import ArgumentError
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.own_row import checked_ctid, delete_row, lock_deliveries, read_unique_key
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.outcomes import DONE, Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._unique.freeing import FreedKeys, free_key_waiting
+from sqlqueue.errors import ArgumentError
+
 from .transition import Transition, needs_row
 
 __all__ = ["complete_in_handler", "needs_lock"]

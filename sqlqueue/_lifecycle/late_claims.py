@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from .._database import has_steps
-from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
-from .._database.schema import Tables
-from .._driver.states import has_lease
+from sqlqueue._database import has_steps
+from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import has_lease
 
 __all__ = ["was_claimed_meanwhile"]
 

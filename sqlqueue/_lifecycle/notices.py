@@ -13,16 +13,16 @@ from typing import Any, cast
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import RESERVED, from_json
-from .._arguments.task_payloads import ended, open_entry
-from .._database import database_of
-from .._database.schema import Tables
-from .._jobs.endings import Ending
-from .._jobs.failure import Reason, one_line
-from .._jobs.job import BoundJob
-from .._jobs.options import PushOptions
-from .._jobs.outcomes import Status
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import RESERVED, from_json
+from sqlqueue._arguments.task_payloads import ended, open_entry
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import Reason, one_line
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.options import PushOptions
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["NOTICE_NAMES", "notice_jobs", "notice_of"]
 

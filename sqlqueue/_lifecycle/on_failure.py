@@ -9,15 +9,15 @@ from contextlib import suppress
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json
-from .._arguments.task_payloads import ended, task_entry
-from .._database import database_of
-from .._database.schema import Tables
-from .._jobs.endings import Ending
-from .._jobs.failure import Reason
-from .._jobs.job import BoundJob
-from .._jobs.registry import Registry
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._arguments.task_payloads import ended, task_entry
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.registry import Registry
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["failure_jobs"]
 

@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import has_steps
-from .._database.schema import Tables
-from .._driver.failed import erase_checkpoint
-from .._steps.descendants import queued_below
-from .._steps.forgetting import StepRow, forget_steps, read_rows, rows_from
-from ..errors import OptionError, StepError
+from sqlqueue._database import has_steps
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.failed import erase_checkpoint
+from sqlqueue._steps.descendants import queued_below
+from sqlqueue._steps.forgetting import StepRow, forget_steps, read_rows, rows_from
+from sqlqueue.errors import OptionError, StepError
 
 __all__ = ["Rewind", "plan_rewind", "rewind_failed"]
 

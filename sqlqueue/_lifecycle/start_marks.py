@@ -15,9 +15,10 @@ from operator import attrgetter
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._driver.settle import mark_started
-from .._jobs.delivery import Delivery
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.settle import mark_started
+from sqlqueue._jobs.delivery import Delivery
+
 from .revoking import find_revoked, revocation_keys
 
 __all__ = ["mark_all", "mark_each"]

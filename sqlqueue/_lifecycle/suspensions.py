@@ -12,17 +12,17 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
-from .._database.schema import Tables
-from .._driver.states import SUSPENSIONS, has_lease
-from .._driver.wait import lock_delayed, make_due, wake_suspended
-from .._jobs.delivery import Delivery
-from .._jobs.outcomes import Suspension
-from .._jobs.steps import Kind
-from .._steps.children import parents_of, unfinished_batches
-from .._steps.records import end_waits_now
-from .._steps.signals import WAITING, lock_waits
+from sqlqueue._database import database_of
+from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import SUSPENSIONS, has_lease
+from sqlqueue._driver.wait import lock_delayed, make_due, wake_suspended
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.outcomes import Suspension
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._steps.children import parents_of, unfinished_batches
+from sqlqueue._steps.records import end_waits_now
+from sqlqueue._steps.signals import WAITING, lock_waits
 
 __all__ = ["run_now", "suspension_delays", "wake_parents", "wake_receiver"]
 

@@ -11,29 +11,30 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import in_groups
-from .._database.schema import Tables
-from .._driver.failed import copy_to_failed
-from .._driver.settle import complete, delete_jobs
-from .._finished.attempts import append_errors
-from .._finished.recording import record_finished
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.failure import Failure, Reason
-from .._jobs.grace import Grace, cautious_grace
-from .._jobs.outcomes import DONE, Status
-from .._jobs.registry import Registry
-from .._jobs.workflows import Workflow
-from .._steps.children import record_children
-from .._steps.records import delete_steps
-from .._unique.freeing import FreedKeys, free_keys, return_keys
-from .._waiting.admission import Admission
-from .._waiting.gate import Key, gated
-from .._waiting.locked_keys import LockedKeys
-from .._waiting.pacer import Alarm
-from .._waiting.snapshots import SnapshotWatch
-from .._workflows.chains import read_chains
-from .._workflows.counts import count_endings
+from sqlqueue._database import in_groups
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.failed import copy_to_failed
+from sqlqueue._driver.settle import complete, delete_jobs
+from sqlqueue._finished.attempts import append_errors
+from sqlqueue._finished.recording import record_finished
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import Failure, Reason
+from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._jobs.outcomes import DONE, Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.workflows import Workflow
+from sqlqueue._steps.children import record_children
+from sqlqueue._steps.records import delete_steps
+from sqlqueue._unique.freeing import FreedKeys, free_keys, return_keys
+from sqlqueue._waiting.admission import Admission
+from sqlqueue._waiting.gate import Key, gated
+from sqlqueue._waiting.locked_keys import LockedKeys
+from sqlqueue._waiting.pacer import Alarm
+from sqlqueue._waiting.snapshots import SnapshotWatch
+from sqlqueue._workflows.chains import read_chains
+from sqlqueue._workflows.counts import count_endings
+
 from .enqueue import enqueue
 from .notices import notice_jobs
 from .on_failure import failure_jobs

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 
 import sqlalchemy as sa
 
-from .._database import channel_of, database_of
-from .._database.schema import Tables, built_once
-from .._driver.insert import (
+from sqlqueue._database import channel_of, database_of
+from sqlqueue._database.schema import Tables, built_once
+from sqlqueue._driver.insert import (
     OldJob,
     RowKind,
     insert_job,
@@ -21,10 +21,10 @@ from .._driver.insert import (
     replace_job,
     row_values,
 )
-from .._jobs.job import BoundJob, Pushed
-from .._jobs.stored_keys import Spellings, stored_order
-from .._jobs.workflows import STANDALONE, Membership
-from .._unique.taking import (
+from sqlqueue._jobs.job import BoundJob, Pushed
+from sqlqueue._jobs.stored_keys import Spellings, stored_order
+from sqlqueue._jobs.workflows import STANDALONE, Membership
+from sqlqueue._unique.taking import (
     UNTIL_STARTED,
     KeyOwner,
     KeyPolicy,
@@ -37,7 +37,8 @@ from .._unique.taking import (
     taken_by_now,
     transfer_key,
 )
-from .._waiting.turns import note_moved
+from sqlqueue._waiting.turns import note_moved
+
 from .late_claims import was_claimed_meanwhile
 
 __all__ = ["choose_keys", "insert_unique_job"]

@@ -17,7 +17,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._jobs.context import current_run
+from sqlqueue._jobs.context import current_run
+
 from .pools import KEPT_AT, PING_AFTER_IDLE, SharingPool, ShrinkingPool
 
 __all__ = ["KeepingPool", "KeepingSharingPool", "keep_between_jobs"]

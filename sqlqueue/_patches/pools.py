@@ -23,8 +23,8 @@ from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, Pool, PoolProxiedConnection, QueuePool
 from sqlalchemy.util.queue import Empty
 
-from .._jobs.faults import RESOURCE_BACKOFF
-from ..errors import SqlQueueError
+from sqlqueue._jobs.faults import RESOURCE_BACKOFF
+from sqlqueue.errors import SqlQueueError
 
 __all__ = [
     "KEPT_AT",

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from ..errors import NotTransactional
+from sqlqueue.errors import NotTransactional
 
 __all__ = [
     "CLOSED",

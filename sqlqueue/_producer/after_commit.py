@@ -17,10 +17,10 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from .._database.connections.session_watch import session_watcher
-from .._database.schema import Tables
-from .._jobs.outcomes import Discard
-from .._telemetry.logs import log
+from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.outcomes import Discard
+from sqlqueue._telemetry.logs import log
 
 __all__ = [
     "ON_BEGIN",

@@ -14,16 +14,17 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from .._database import ErrorKind, database_of, kind_of
-from .._database.connections.addresses import is_same_database
-from .._database.connections.sessions import check_session, jobs_bind, sync_session
-from .._database.queue_database import QueueDatabase, is_async_instance
-from .._jobs.context import current_run
-from .._jobs.job import BoundJob, Pushable, Pushed
-from .._jobs.wording import type_name
-from .._jobs.workflows import Workflow, shards_in, with_shard
-from .._patches.sessions import mark_closed_sessions
-from ..errors import LockTimeout, NotTransactional, OptionError
+from sqlqueue._database import ErrorKind, database_of, kind_of
+from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
+from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
+from sqlqueue._jobs.context import current_run
+from sqlqueue._jobs.job import BoundJob, Pushable, Pushed
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._jobs.workflows import Workflow, shards_in, with_shard
+from sqlqueue._patches.sessions import mark_closed_sessions
+from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
+
 from .after_commit import OpenTransaction, following
 from .joining import current_block, joining
 from .late_pushes import refuse_if_ended, warn_if_closed

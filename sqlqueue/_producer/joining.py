@@ -15,11 +15,12 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, scoped_session
 
-from .._database.connections.sessions import sync_session
-from .._database.queue_database import is_async_instance
-from .._jobs.context import current_run
-from .._jobs.wording import type_name
-from .._patches.sessions import calling_before_end, replacing_begin
+from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._database.queue_database import is_async_instance
+from sqlqueue._jobs.context import current_run
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._patches.sessions import calling_before_end, replacing_begin
+
 from .after_commit import ON_BEGIN
 from .pending_sends import watch_commit
 

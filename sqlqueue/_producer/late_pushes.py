@@ -7,10 +7,11 @@ from __future__ import annotations
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
-from .._database.connections.sessions import sync_session
-from .._patches.sessions import CLOSED
-from .._telemetry.logs import log
-from ..errors import NotTransactional
+from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._patches.sessions import CLOSED
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import NotTransactional
+
 from .after_commit import calling_line
 
 __all__ = ["refuse_if_ended", "warn_if_closed"]

@@ -16,8 +16,9 @@ from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util.concurrency import in_greenlet
 
-from .._jobs.job import BoundJob
-from .._telemetry.logs import log
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._telemetry.logs import log
+
 from .after_commit import OpenTransaction
 
 __all__ = ["add_send", "watch_commit"]

@@ -16,12 +16,13 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session
 
-from .._database.connections import zope
-from .._database.queue_database import QueueDatabase
-from .._jobs.outcomes import Discard
-from .._jobs.steps import current_step
-from .._runs.handler_run import HandlerRun
-from ..errors import NotTransactional
+from sqlqueue._database.connections import zope
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.outcomes import Discard
+from sqlqueue._jobs.steps import current_step
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue.errors import NotTransactional
+
 from .after_commit import OpenTransaction, open_transaction
 
 __all__ = ["RunSessions", "sessions_of"]

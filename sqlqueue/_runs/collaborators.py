@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, ParamSpec, Protocol, TypeVar
 
-from .._jobs.steps import StepRunner
+from sqlqueue._jobs.steps import StepRunner
 
 __all__ = ["BlockingCaller", "EnqueueSessions", "OtherLoop", "RunTransaction", "StepSource", "TimeoutWatch"]
 

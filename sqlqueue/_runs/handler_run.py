@@ -10,12 +10,13 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ParamSpec, Protocol, TypeVar
 
-from .._jobs.delivery import Delivery
-from .._jobs.findings import Fault
-from .._jobs.grace import Grace, cautious_grace
-from .._jobs.outcomes import Outcome
-from .._jobs.signature import Signature
-from .._jobs.throttles import Throttle
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.findings import Fault
+from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._jobs.throttles import Throttle
+
 from .collaborators import BlockingCaller, EnqueueSessions, OtherLoop, RunTransaction, StepSource, TimeoutWatch
 from .held_job import HeldJob
 

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from .._jobs.delivery import Delivery
-from .._jobs.findings import Findings
-from .._jobs.outcomes import Outcome
-from .._telemetry.logs import log
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.findings import Findings
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._telemetry.logs import log
+
 from .report import NO_REPORT, RunReport
 
 __all__ = ["CANCELLED", "HeldJob", "Progress"]

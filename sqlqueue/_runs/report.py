@@ -7,8 +7,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from .._jobs.delivery import Delivery, Limit
-from .._jobs.findings import Findings
+from sqlqueue._jobs.delivery import Delivery, Limit
+from sqlqueue._jobs.findings import Findings
 
 __all__ = ["NO_REPORT", "RunReport"]
 

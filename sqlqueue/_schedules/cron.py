@@ -7,8 +7,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from .._jobs.parsing import MONTHS, tidy
-from ..errors import OptionError
+from sqlqueue._jobs.parsing import MONTHS, tidy
+from sqlqueue.errors import OptionError
 
 __all__ = ["DAYS", "normalize", "split_timezone", "surprises"]
 

@@ -13,11 +13,12 @@ from copy import copy
 from datetime import tzinfo
 from types import FrameType
 
-from .._jobs.options import NO_PUSH_OPTIONS
-from .._jobs.workflows import jobs_in
-from .._producer.pusher import Pusher
-from .._telemetry.logs import warn
-from ..errors import RegistrationError
+from sqlqueue._jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._jobs.workflows import jobs_in
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._telemetry.logs import warn
+from sqlqueue.errors import RegistrationError
+
 from .rules import shown_rule
 from .values import Schedule, describe_work
 

@@ -18,10 +18,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, now
-from .._database.controls import remove_control
-from .._database.schema import Tables, in_utc
-from .._producer.pusher import Pusher
+from sqlqueue._database import database_of, now
+from sqlqueue._database.controls import remove_control
+from sqlqueue._database.schema import Tables, in_utc
+from sqlqueue._producer.pusher import Pusher
+
 from .firing import Firing, LastRun, fire
 from .planning import Plan, Skip, hand_over
 from .rules import Rule, in_words, shown_rule

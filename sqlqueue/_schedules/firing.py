@@ -15,12 +15,13 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.schema import Tables
-from .._jobs.job import BoundJob, Pushed
-from .._jobs.workflows import Batch, Chain, Workflow, starting, with_headers
-from .._producer.pusher import Pusher
-from .._telemetry.logs import log
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.job import BoundJob, Pushed
+from sqlqueue._jobs.workflows import Batch, Chain, Workflow, starting, with_headers
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._telemetry.logs import log
+
 from .planning import PAUSED, Plan, Skip
 
 __all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips", "log_wait"]

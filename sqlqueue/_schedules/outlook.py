@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
+from sqlqueue._database.schema import Tables
 
 __all__ = ["Outlook", "outlook_columns"]
 

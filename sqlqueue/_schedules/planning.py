@@ -7,7 +7,8 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
+
 from .rules import Rule, read_rule
 
 __all__ = ["PAUSED", "Plan", "Skip", "hand_over", "is_waiting", "plan"]

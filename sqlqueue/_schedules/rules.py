@@ -12,11 +12,12 @@ from functools import lru_cache
 
 from cronsim import CronSim, CronSimError
 
-from .._jobs.backoff import seconds
-from .._jobs.parsing import parse_duration, parse_timezone
-from .._jobs.wording import type_name
-from .._telemetry.logs import warn
-from ..errors import OptionError
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.parsing import parse_duration, parse_timezone
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._telemetry.logs import warn
+from sqlqueue.errors import OptionError
+
 from .cron import DAYS, normalize, split_timezone, surprises
 
 __all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "shown_rule"]

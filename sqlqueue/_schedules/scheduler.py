@@ -13,11 +13,12 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of
-from .._database.queue_database import QueueDatabase
-from .._producer.pusher import Pusher
-from .._telemetry.logs import LOG_AGAIN_AFTER, log
-from ..errors import LockTimeout
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue.errors import LockTimeout
+
 from .declared import DeclaredSchedules
 from .declared_rows import (
     LIVE,

@@ -18,15 +18,16 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now
-from .._database.schema import FAR, Query, Tables, built_once
-from .._database.versions import has_v2
-from .._jobs.job import BoundJob
-from .._jobs.messages import BoundMessage
-from .._jobs.options import Key, check_job_name
-from .._jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
-from .._producer.pusher import Pusher
-from ..errors import ArgumentError, OptionError
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now
+from sqlqueue._database.schema import FAR, Query, Tables, built_once
+from sqlqueue._database.versions import has_v2
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.messages import BoundMessage
+from sqlqueue._jobs.options import Key, check_job_name
+from sqlqueue._jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue.errors import ArgumentError, OptionError
+
 from .declared_rows import lock_row, read_clock
 from .firing import RETRY_AFTER, Firing, LastRun, fire
 from .planning import Plan, hand_over, is_waiting, plan

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from typing import Any, Protocol, runtime_checkable
 
-from .._jobs.options import check_job_name
-from .._jobs.workflows import Workflow, checked_part, jobs_in
-from ..errors import OptionError
+from sqlqueue._jobs.options import check_job_name
+from sqlqueue._jobs.workflows import Workflow, checked_part, jobs_in
+from sqlqueue.errors import OptionError
+
 from .rules import Rule, cron_rule, interval_rule
 
 __all__ = ["Schedule", "ScheduleInfo", "ScheduleRecorder", "describe_work", "make_schedule"]

@@ -12,9 +12,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._database.versions import has_v2
-from ..errors import OptionError
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import has_v2
+from sqlqueue.errors import OptionError
+
 from .declared_rows import read_clock, shift_of_declared
 from .rules import read_rule
 from .stored_rows import MAX_SHIFT_LENGTH, shift_of_stored

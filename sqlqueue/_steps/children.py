@@ -11,13 +11,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, in_groups
-from .._database.schema import Tables, built_once
-from .._database.versions import has_v4
-from .._jobs.endings import Ending
-from .._jobs.failure import one_line
-from .._jobs.outcomes import Status
-from .._jobs.steps import Kind
+from sqlqueue._database import database_of, in_groups
+from sqlqueue._database.schema import Tables, built_once
+from sqlqueue._database.versions import has_v4
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.failure import one_line
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.steps import Kind
+
 from .records import DONE, FAILED, WAITING, Step
 
 __all__ = [

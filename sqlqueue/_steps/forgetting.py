@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._database.versions import has_v4
-from .._jobs.steps import Kind
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import has_v4
+from sqlqueue._jobs.steps import Kind
+
 from .records import DONE, OUTLASTED, RETURNED, TIMED_OUT, WAITING, delete_rows, split_name
 from .signals import forget_waits
 

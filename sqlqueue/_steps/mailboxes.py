@@ -14,10 +14,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, in_groups, microseconds, now
-from .._database.schema import Tables
-from .._jobs.steps import Kind
-from ..errors import StepError
+from sqlqueue._database import after, in_groups, microseconds, now
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.steps import Kind
+from sqlqueue.errors import StepError
+
 from . import records
 from .signals import (
     KEEP_SECONDS,

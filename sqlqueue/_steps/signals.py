@@ -18,12 +18,12 @@ from typing import Any, Literal, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import Database, after, before, database_of, in_groups, lock_or_insert, microseconds, now
-from .._database.errors import is_lock_timeout
-from .._database.schema import EARLIEST, Query, Tables, built_once
-from .._jobs.failure import Reason
-from .._jobs.stored_keys import stored_order
-from ..errors import StepError
+from sqlqueue._database import Database, after, before, database_of, in_groups, lock_or_insert, microseconds, now
+from sqlqueue._database.errors import is_lock_timeout
+from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.stored_keys import stored_order
+from sqlqueue.errors import StepError
 
 __all__ = [
     "KEEP_SECONDS",

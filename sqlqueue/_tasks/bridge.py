@@ -13,22 +13,23 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from .._arguments.serialization import from_json, to_json
-from .._arguments.task_payloads import StoredTask, task_entry, write_task
-from .._database import DATABASE_ERRORS, database_of, kind_of
-from .._execution.patience import Patience
-from .._jobs.context import current_run
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.job import BoundJob, Pushed
-from .._jobs.options import PushOptions, check_shard_name, read_options
-from .._jobs.outcomes import Resent, Rewrite, Status
-from .._jobs.session_types import AnySession
-from .._jobs.tasks import Library, Task, may_shift_arguments
-from .._jobs.wording import type_name
-from .._lifecycle.notices import NOTICE_NAMES, notice_of
-from .._producer.pusher import Pusher, SizedJob
-from .._queue import Queue, parts_of
-from ..errors import ArgumentError, LockTimeout, OptionError, RegistrationError
+from sqlqueue._arguments.serialization import from_json, to_json
+from sqlqueue._arguments.task_payloads import StoredTask, task_entry, write_task
+from sqlqueue._database import DATABASE_ERRORS, database_of, kind_of
+from sqlqueue._execution.patience import Patience
+from sqlqueue._jobs.context import current_run
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.job import BoundJob, Pushed
+from sqlqueue._jobs.options import PushOptions, check_shard_name, read_options
+from sqlqueue._jobs.outcomes import Resent, Rewrite, Status
+from sqlqueue._jobs.session_types import AnySession
+from sqlqueue._jobs.tasks import Library, Task, may_shift_arguments
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._lifecycle.notices import NOTICE_NAMES, notice_of
+from sqlqueue._producer.pusher import Pusher, SizedJob
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import ArgumentError, LockTimeout, OptionError, RegistrationError
+
 from .runs import TaskRun, current_task
 from .text import job_name
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple, Protocol
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs.tasks import Library
-from .._telemetry.logs import log
-from ..errors import SqlQueueError
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.tasks import Library
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import SqlQueueError
 
 __all__ = ["BrokerError", "Left", "MovingLibrary", "OtherBroker", "Report", "Unmovable", "WaitingTask"]
 

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 
-from .._arguments.task_payloads import StoredTask
-from .._database import DATABASE_ERRORS
-from .._driver.failed import failed_tokens
-from .._jobs.context import current_run
-from .._jobs.outcomes import Resent
-from .._jobs.task_ids import made_up_id
-from .._runs.handler_run import HandlerRun
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._database import DATABASE_ERRORS
+from sqlqueue._driver.failed import failed_tokens
+from sqlqueue._jobs.context import current_run
+from sqlqueue._jobs.outcomes import Resent
+from sqlqueue._jobs.task_ids import made_up_id
+from sqlqueue._runs.handler_run import HandlerRun
 
 __all__ = ["Shared", "TaskRun", "current_task"]
 

@@ -10,8 +10,8 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from .._jobs.options import JOB_NAME
-from ..errors import ArgumentError
+from sqlqueue._jobs.options import JOB_NAME
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["job_name", "not_json", "parse", "unparse"]
 

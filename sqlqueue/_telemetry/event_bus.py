@@ -12,14 +12,15 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from .. import events
-from .._jobs.delivery import Delivery
-from .._jobs.failure import MAX_CHAIN_LENGTH, Failure, one_line
-from .._jobs.outcomes import Outcome, Status
-from .._jobs.wording import type_name
-from .._runs.held_job import Progress
-from ..errors import RegistrationError
-from ..events import Event
+from sqlqueue import events
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import MAX_CHAIN_LENGTH, Failure, one_line
+from sqlqueue._jobs.outcomes import Outcome, Status
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._runs.held_job import Progress
+from sqlqueue.errors import RegistrationError
+from sqlqueue.events import Event
+
 from .logs import log
 
 __all__ = ["Listeners", "ShardListeners", "complain", "plain_function"]

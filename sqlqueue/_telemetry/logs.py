@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Any, Protocol
 
-from .._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
+from sqlqueue._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
 __all__ = [
     "JOB_FIELDS",

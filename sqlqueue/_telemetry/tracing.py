@@ -12,9 +12,10 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import replace
 from typing import Any, Protocol
 
-from .._jobs.delivery import Delivery
-from .._jobs.failure import shortened
-from .._jobs.outcomes import Outcome
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import shortened
+from sqlqueue._jobs.outcomes import Outcome
+
 from .logs import fields_of
 
 __all__ = [

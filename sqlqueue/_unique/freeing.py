@@ -10,11 +10,12 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, in_groups, now
-from .._database.dialects.turnstile import note_locked
-from .._database.schema import Query, Tables, built_once
-from .._driver.edit import clear_unique_keys
-from .._driver.states import fence
+from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database.dialects.turnstile import note_locked
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.edit import clear_unique_keys
+from sqlqueue._driver.states import fence
+
 from .taking import ENDED, UNTIL_STARTED, is_unheld, kept
 
 __all__ = [

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, by_primary_key, database_of, has_steps, now
-from .._database.schema import Query, Tables, built_once
+from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
+from sqlqueue._database.schema import Query, Tables, built_once
 
 __all__ = ["ReplacedJobs", "lock_replaced"]
 

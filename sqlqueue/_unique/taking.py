@@ -15,14 +15,14 @@ from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, in_groups, microseconds, now
-from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
-from .._database.dialects.turnstile import Turnstile, turnstile_for
-from .._database.schema import Query, Tables, built_once
-from .._driver.insert import read_old_job
-from .._driver.states import is_unstarted
-from .._jobs.options import PushOptions
-from ..errors import LockTimeout
+from sqlqueue._database import after, database_of, in_groups, microseconds, now
+from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.dialects.turnstile import Turnstile, turnstile_for
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.insert import read_old_job
+from sqlqueue._driver.states import is_unstarted
+from sqlqueue._jobs.options import PushOptions
+from sqlqueue.errors import LockTimeout
 
 __all__ = [
     "ENDED",

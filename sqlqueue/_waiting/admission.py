@@ -11,13 +11,14 @@ from typing import Any, NamedTuple, cast
 
 import sqlalchemy as sa
 
-from .._database import wake_workers
-from .._database.schema import Tables
-from .._driver.wait import mark_abandoned, park, unpark
-from .._jobs.delivery import Delivery, Limit
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
-from .._jobs.throttles import Throttle
+from sqlqueue._database import wake_workers
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.wait import mark_abandoned, park, unpark
+from sqlqueue._jobs.delivery import Delivery, Limit
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._jobs.throttles import Throttle
+
 from .gate import Gate, Key, keys_of
 from .gates import GATES
 from .locked_keys import LockedKeys

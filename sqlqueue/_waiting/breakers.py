@@ -8,9 +8,10 @@ from datetime import timedelta
 
 import sqlalchemy as sa
 
-from .._database import now
-from .._database.schema import Query, Tables, built_once
-from .._jobs.throttles import Throttle
+from sqlqueue._database import now
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.throttles import Throttle
+
 from .throttle_rows import CLOSED, Pace, lock_state, pace_key, set_state, update_pace
 
 __all__ = ["forget_exceptions", "note_exception", "read_pause", "shorten_pause"]

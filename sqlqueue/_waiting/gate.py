@@ -11,11 +11,12 @@ from typing import Any, ClassVar, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.schema import Query, Tables
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Query, Tables
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+
 from .journal import Journal
 from .pacer import Pacer
 from .snapshots import SnapshotWatch

@@ -9,10 +9,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._driver.states import WAIT_PREFIX
-from .._jobs.delivery import Delivery
-from .._jobs.grace import Grace
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import WAIT_PREFIX
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.grace import Grace
+
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
 from .limit_rows import BEHIND, PREFIXES

@@ -11,10 +11,11 @@ from collections.abc import Iterable
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, in_groups, now
-from .._database.controls import set_control
-from .._database.schema import Query, Tables, built_once
-from .._jobs.grace import Grace
+from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database.controls import set_control
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.grace import Grace
+
 from .journal import OWNER
 
 __all__ = ["current_holds", "delete_expired_holds", "end_holds", "renew_holds", "start_hold"]

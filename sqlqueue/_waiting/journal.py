@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import database_of, in_groups, json_rows, now, rows_as_json
-from .._database.schema import EARLIEST, Query, Tables, built_once
-from .._driver.states import fence
-from ..migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
+from sqlqueue._database import database_of, in_groups, json_rows, now, rows_as_json
+from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once
+from sqlqueue._driver.states import fence
+from sqlqueue.migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
 
 __all__ = [
     "FORWARDED",

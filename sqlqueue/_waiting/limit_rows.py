@@ -17,9 +17,10 @@ from typing import Any, TypeGuard
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, in_groups, now
-from .._database.schema import Query, Tables, built_once
-from .._driver.states import fence, outside_grace
+from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import fence, outside_grace
+
 from .journal import lease_runs
 
 __all__ = [

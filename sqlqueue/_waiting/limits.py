@@ -14,13 +14,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
-from .._database.schema import FAR, Query, Tables
-from .._driver.states import PARKED, Reservation
-from .._jobs.backoff import MAX_DELAY
-from .._jobs.delivery import Delivery, Limit
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
+from sqlqueue._database.schema import FAR, Query, Tables
+from sqlqueue._driver.states import PARKED, Reservation
+from sqlqueue._jobs.backoff import MAX_DELAY
+from sqlqueue._jobs.delivery import Delivery, Limit
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+
 from .gate import LIMIT, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry

@@ -9,9 +9,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
-from .._database.schema import Query, Tables, built_once
-from .._driver.states import has_lease, is_parked
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import has_lease, is_parked
 
 __all__ = ["from_floor", "in_line", "lock_backlog", "read_line", "read_lines"]
 

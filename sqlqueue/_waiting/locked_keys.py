@@ -18,11 +18,12 @@ from typing import Any, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import database_of, in_groups
-from .._database.errors import is_lock_timeout
-from .._database.queue_database import QueueDatabase
-from .._database.sockets import SILENCE
-from .._telemetry.logs import log
+from sqlqueue._database import database_of, in_groups
+from sqlqueue._database.errors import is_lock_timeout
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.sockets import SILENCE
+from sqlqueue._telemetry.logs import log
+
 from .gate import Key
 from .gates import GATES
 

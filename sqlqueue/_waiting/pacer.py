@@ -15,8 +15,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from datetime import timedelta
 from typing import NamedTuple
 
-from .._jobs.registry import Registry
-from .._jobs.throttles import Throttle
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.throttles import Throttle
+
 from .pacing import PATIENCE, LastRound, Timing
 from .permits import AHEAD_OF_WAITERS
 from .precedence import QueueOrder, TurnsSoFar

@@ -18,9 +18,10 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
-from .._jobs.delivery import Delivery
-from .._jobs.throttles import RATE, Throttle
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.throttles import RATE, Throttle
+
 from .journal import OWNER, Journal
 from .snapshots import SnapshotWatch
 from .throttle_rows import (

@@ -14,9 +14,10 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import by_ready_index, database_of
-from .._database.schema import Query, Tables, built_once
-from .._driver.states import is_parked, waits_for
+from sqlqueue._database import by_ready_index, database_of
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import is_parked, waits_for
+
 from .throttle_rows import Pace, list_of
 from .waiters import waiters_in_turn
 from .waiting_lists import WaitingLists

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from .._database.schema import Query, Tables, built_once
+from sqlqueue._database.schema import Query, Tables, built_once
 
 __all__ = ["WITHOUT_HOLDS", "WITHOUT_JOURNAL", "has_worker_of"]
 

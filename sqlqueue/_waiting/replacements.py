@@ -12,13 +12,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups
-from .._database.schema import FAR, Query, Tables, built_once
-from .._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
-from .._jobs.steps import Kind
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups
+from sqlqueue._database.schema import FAR, Query, Tables, built_once
+from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._jobs.steps import Kind
+
 from .gate import Blocker, Gate
 from .holds import current_holds
 from .limit_rows import BEHIND, LOCK

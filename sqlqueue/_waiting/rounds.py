@@ -12,11 +12,12 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, by_primary_key, database_of, in_groups, now
-from .._database.controls import list_controls, paused_queues
-from .._database.schema import Query, Tables, built_once
-from .._driver.states import has_lease, is_parked, waits_for
-from .._jobs.throttles import Throttle
+from sqlqueue._database import Database, by_primary_key, database_of, in_groups, now
+from sqlqueue._database.controls import list_controls, paused_queues
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import has_lease, is_parked, waits_for
+from sqlqueue._jobs.throttles import Throttle
+
 from .pacer import Alarm, Pacer, ServedQueues
 from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Step, Woken, next_step, seconds_to_wait
 from .precedence import Precedence

@@ -15,10 +15,11 @@ from collections import Counter, deque
 
 import sqlalchemy as sa
 
-from .._database import database_of
-from .._database.connections.transactions import Run
-from .._database.schema import Tables
-from .._database.versions import serves_older_releases
+from sqlqueue._database import database_of
+from sqlqueue._database.connections.transactions import Run
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import serves_older_releases
+
 from .holds import start_hold
 from .journal import FORWARDED, OWNER, Entry
 from .releases import WITHOUT_JOURNAL, has_worker_of

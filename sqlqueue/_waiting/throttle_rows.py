@@ -21,11 +21,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, in_groups, now
-from .._database.schema import EARLIEST, FAR, NAME_LENGTH, Query, Tables, built_once
-from .._jobs.delivery import Delivery
-from .._jobs.stored_keys import shared_key
-from .._jobs.throttles import BREAKER, RATE, Throttle
+from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database.schema import EARLIEST, FAR, NAME_LENGTH, Query, Tables, built_once
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.stored_keys import shared_key
+from sqlqueue._jobs.throttles import BREAKER, RATE, Throttle
+
 from .journal import FORWARDED, OWNER, Entry, Journal
 from .limit_rows import BEHIND, SUFFIX_LENGTH
 

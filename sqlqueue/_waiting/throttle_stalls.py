@@ -9,8 +9,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import now
-from .._database.schema import Query, Tables, built_once
+from sqlqueue._database import now
+from sqlqueue._database.schema import Query, Tables, built_once
+
 from .journal import Journal
 from .pacer import Pacer
 from .pacing import is_near, seconds_to_wait

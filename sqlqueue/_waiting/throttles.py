@@ -9,13 +9,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import in_groups
-from .._database.schema import EARLIEST, Query, Tables
-from .._driver.states import Reservation
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
-from .._jobs.throttles import BREAKER, Throttle
+from sqlqueue._database import in_groups
+from sqlqueue._database.schema import EARLIEST, Query, Tables
+from sqlqueue._driver.states import Reservation
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._jobs.throttles import BREAKER, Throttle
+
 from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS
 from .pacer import Alarm, Pacer

@@ -24,7 +24,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import (
+from sqlqueue._database import (
     MAX_IDS_PER_STATEMENT,
     Database,
     after,
@@ -34,11 +34,12 @@ from .._database import (
     json_rows,
     lock_or_insert,
 )
-from .._database.schema import Query, Tables, built_once
-from .._driver.states import Reservation, has_lease, is_parked, waits_for
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
-from .._jobs.grace import Grace, cautious_grace
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import Reservation, has_lease, is_parked, waits_for
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+from sqlqueue._jobs.grace import Grace, cautious_grace
+
 from .gate import TURN, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of

@@ -12,12 +12,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, by_fair_index, database_of, table_name
-from .._database.schema import Query, Tables, built_once
-from .._database.versions import has_fair_keys
-from .._driver.claim_filter import key_range
-from .._driver.states import is_parked, waits_for
-from .._jobs.delivery import Limit
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, by_fair_index, database_of, table_name
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._database.versions import has_fair_keys
+from sqlqueue._driver.claim_filter import key_range
+from sqlqueue._driver.states import is_parked, waits_for
+from sqlqueue._jobs.delivery import Limit
 
 __all__ = [
     "KEYLESS",

@@ -13,11 +13,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
-from .._database.schema import Tables
-from .._driver.states import PARKED
-from .._jobs.delivery import Delivery
-from .._jobs.endings import Ending
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import PARKED
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.endings import Ending
+
 from .limit_rows import HAS_WAITING, LOCK, locking_limits
 from .waiters import KEYLESS, first_waiters, rank_of, waiter_key
 

@@ -11,11 +11,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from contextvars import copy_context
 
-from .._execution.event_loop import HandlerLoop
-from .._execution.lifespan import LifespanFactory
-from .._telemetry.logs import log, logged_shard
-from .._telemetry.tracing import untraced
-from ..errors import UnusableDatabase
+from sqlqueue._execution.event_loop import HandlerLoop
+from sqlqueue._execution.lifespan import LifespanFactory
+from sqlqueue._telemetry.logs import log, logged_shard
+from sqlqueue._telemetry.tracing import untraced
+from sqlqueue.errors import UnusableDatabase
+
 from .main_thread import MainThread
 from .policy.shutdown import GRACE, check_interval
 from .settings import Settings

@@ -11,16 +11,17 @@ from dataclasses import dataclass
 
 import sqlalchemy as sa
 
-from .._admin.workers import Idle
-from .._consumer.job_source import JobSource
-from .._consumer.requests import ClaimRequest
-from .._database import CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
-from .._database.queue_database import QueueDatabase
-from .._database.shared_sessions import shares_sessions
-from .._jobs.delivery import Delivery
-from .._jobs.news import News
-from .._patches.pools import outside_the_pool
-from .._telemetry.logs import log
+from sqlqueue._admin.workers import Idle
+from sqlqueue._consumer.job_source import JobSource
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._database import CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.shared_sessions import shares_sessions
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.news import News
+from sqlqueue._patches.pools import outside_the_pool
+from sqlqueue._telemetry.logs import log
+
 from .idle_registration import IdleRegistration
 from .outages import OutageMonitor
 from .settings import Settings

@@ -9,15 +9,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from operator import attrgetter
 
-from .._admin.workers import Idle
-from .._consumer.consumer import Consumer
-from .._consumer.requests import ClaimRequest
-from .._database import DATABASE_ERRORS, database_of, first_line
-from .._database.queue_database import QueueDatabase
-from .._jobs.delivery import Delivery
-from .._jobs.news import News
-from .._telemetry.logs import log
-from .._waiting.gate import gated
+from sqlqueue._admin.workers import Idle
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._database import DATABASE_ERRORS, database_of, first_line
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.news import News
+from sqlqueue._telemetry.logs import log
+from sqlqueue._waiting.gate import gated
+
 from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import math
 
-from .._runs.held_job import HeldJob
+from sqlqueue._runs.held_job import HeldJob
+
 from .wakeups import Wakeup
 
 __all__ = ["EndedJobs"]

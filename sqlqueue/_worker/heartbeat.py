@@ -7,11 +7,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from .._admin.worker_descriptions import delete_description, describe_worker, store_description
-from .._admin.workers import deregister_worker, has_other_workers, register_worker, report_trouble, write_heartbeat
-from .._database.connections.watching import abandoned_marks
-from .._database.queue_database import QueueDatabase
-from .._jobs.registry import Registry
+from sqlqueue._admin.worker_descriptions import delete_description, describe_worker, store_description
+from sqlqueue._admin.workers import (
+    deregister_worker,
+    has_other_workers,
+    register_worker,
+    report_trouble,
+    write_heartbeat,
+)
+from sqlqueue._database.connections.watching import abandoned_marks
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.registry import Registry
+
 from .change_listener import ChangeListener
 from .in_flight import InFlight
 from .outages import OutageMonitor

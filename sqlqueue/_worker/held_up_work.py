@@ -10,11 +10,12 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from .._consumer.consumer import Consumer
-from .._consumer.lanes import Lane
-from .._consumer.locked_jobs import find_locked_jobs
-from .._database.queue_database import QueueDatabase
-from .._schedules.scheduler import Scheduler
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._consumer.locked_jobs import find_locked_jobs
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._schedules.scheduler import Scheduler
+
 from .intake import Intake
 from .outcome_reporter import OutcomeReporter
 from .repairer import Repairer

@@ -9,15 +9,16 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from .._execution.checkpoints import save_checkpoint
-from .._execution.event_loop import HandlerLoop
-from .._execution.runner import run_delivery
-from .._execution.timeouts import Timeouts
-from .._jobs.delivery import Delivery
-from .._jobs.outcomes import Outcome
-from .._queue import QueueParts
-from .._runs.handler_run import HandlerRun, Host
-from .._runs.held_job import HeldJob
+from sqlqueue._execution.checkpoints import save_checkpoint
+from sqlqueue._execution.event_loop import HandlerLoop
+from sqlqueue._execution.runner import run_delivery
+from sqlqueue._execution.timeouts import Timeouts
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._queue import QueueParts
+from sqlqueue._runs.handler_run import HandlerRun, Host
+from sqlqueue._runs.held_job import HeldJob
+
 from .async_jobs import AsyncJobs, End
 from .isolation.loading import QueueLoader
 from .isolation.pool import ChildPool

@@ -9,10 +9,11 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from .._admin.workers import Idle, set_idle
-from .._database import DATABASE_ERRORS, first_line
-from .._database.queue_database import QueueDatabase
-from .._telemetry.logs import log
+from sqlqueue._admin.workers import Idle, set_idle
+from sqlqueue._database import DATABASE_ERRORS, first_line
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._telemetry.logs import log
+
 from .settings import Settings
 
 __all__ = ["IdleRegistration"]

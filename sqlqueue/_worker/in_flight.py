@@ -8,13 +8,13 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Set
 
-from .._consumer.judging import Quarantine, quarantine_of
-from .._consumer.requests import KeyLoad
-from .._driver.claim import ClaimedRow
-from .._finished.statistics import Tally
-from .._jobs.outcomes import Outcome, Status
-from .._jobs.stored_keys import fair_prefix
-from .._runs.held_job import HeldJob
+from sqlqueue._consumer.judging import Quarantine, quarantine_of
+from sqlqueue._consumer.requests import KeyLoad
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._finished.statistics import Tally
+from sqlqueue._jobs.outcomes import Outcome, Status
+from sqlqueue._jobs.stored_keys import fair_prefix
+from sqlqueue._runs.held_job import HeldJob
 
 __all__ = ["InFlight"]
 

@@ -9,17 +9,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from .._consumer.consumer import Consumer
-from .._consumer.requests import ClaimRequest
-from .._consumer.settlements import Settlement
-from .._database import DATABASE_ERRORS
-from .._execution.limit_keys import find_limits
-from .._jobs.delivery import Delivery
-from .._jobs.outcomes import RETURNED, Outcome, Status
-from .._jobs.registry import Registry
-from .._runs.held_job import HeldJob
-from .._waiting.gate import Key, keys_of
-from ..events import WorkerLooping
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._consumer.settlements import Settlement
+from sqlqueue._database import DATABASE_ERRORS
+from sqlqueue._execution.limit_keys import find_limits
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._waiting.gate import Key, keys_of
+from sqlqueue.events import WorkerLooping
+
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .policy.claiming import MAX_GATED_PREFETCH

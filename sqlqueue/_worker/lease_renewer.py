@@ -8,12 +8,13 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._consumer.deliveries import LOCKED_ROW_PAUSE
-from .._consumer.held_leases import Notes, renew_leases
-from .._database import DATABASE_ERRORS, first_line, in_groups
-from .._database.queue_database import QueueDatabase
-from .._runs.held_job import HeldJob, Progress
-from .._telemetry.logs import log
+from sqlqueue._consumer.deliveries import LOCKED_ROW_PAUSE
+from sqlqueue._consumer.held_leases import Notes, renew_leases
+from sqlqueue._database import DATABASE_ERRORS, first_line, in_groups
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._runs.held_job import HeldJob, Progress
+from sqlqueue._telemetry.logs import log
+
 from .in_flight import InFlight
 from .outages import OutageMonitor
 from .policy import leases

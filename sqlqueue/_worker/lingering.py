@@ -11,8 +11,9 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .._telemetry.logs import log
-from .._telemetry.tracing import flush_before_exit
+from sqlqueue._telemetry.logs import log
+from sqlqueue._telemetry.tracing import flush_before_exit
+
 from .policy.shutdown import GRACE
 
 __all__ = ["exiting_in_time"]

@@ -9,17 +9,18 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
-from .._admin.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
-from .._admin.step_sweeps import StepSweeps
-from .._admin.workers import HEARTBEAT_SECONDS
-from .._database.controls import delete_old_controls
-from .._database.queue_database import QueueDatabase
-from .._finished.statistics import write_tallies
-from .._jobs.grace import Grace
-from .._schedules.declared_rows import delete_old_schedules
-from .._unique.freeing import LONGEST_AGO
-from .._waiting.holds import delete_expired_holds
-from .._workflows.batches import delete_old_batches
+from sqlqueue._admin.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
+from sqlqueue._admin.step_sweeps import StepSweeps
+from sqlqueue._admin.workers import HEARTBEAT_SECONDS
+from sqlqueue._database.controls import delete_old_controls
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._finished.statistics import write_tallies
+from sqlqueue._jobs.grace import Grace
+from sqlqueue._schedules.declared_rows import delete_old_schedules
+from sqlqueue._unique.freeing import LONGEST_AGO
+from sqlqueue._waiting.holds import delete_expired_holds
+from sqlqueue._workflows.batches import delete_old_batches
+
 from .in_flight import InFlight
 from .periodic import Task
 from .pulse import Pulse

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Literal, NamedTuple, TypeAlias
 
-from .._database import ErrorKind, first_line, kind_of
-from .._database.advice import unusable
-from .._database.errors import is_lack_of_connection
-from .._jobs.wording import duration_text
-from .._telemetry.logs import LOG_AGAIN_AFTER, log
-from ..errors import UnusableDatabase
+from sqlqueue._database import ErrorKind, first_line, kind_of
+from sqlqueue._database.advice import unusable
+from sqlqueue._database.errors import is_lack_of_connection
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["LONGEST_OUTAGE", "UNHEALTHY_AFTER", "OutageMonitor"]
 

@@ -7,15 +7,16 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass, replace
 
-from .._consumer.settlements import Results
-from .._jobs.failure import one_line
-from .._jobs.faults import WAIT_REASONS
-from .._jobs.findings import Fault
-from .._jobs.outcomes import Outcome, Status
-from .._runs.held_job import CANCELLED, HeldJob
-from .._telemetry.event_bus import Listeners
-from .._telemetry.logs import fields_of, job_log, log, log_ended
-from .._telemetry.tracing import report_failure
+from sqlqueue._consumer.settlements import Results
+from sqlqueue._jobs.failure import one_line
+from sqlqueue._jobs.faults import WAIT_REASONS
+from sqlqueue._jobs.findings import Fault
+from sqlqueue._jobs.outcomes import Outcome, Status
+from sqlqueue._runs.held_job import CANCELLED, HeldJob
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._telemetry.logs import fields_of, job_log, log, log_ended
+from sqlqueue._telemetry.tracing import report_failure
+
 from .in_flight import InFlight
 
 __all__ = ["OutcomeReporter"]

@@ -8,8 +8,9 @@ import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from .._database import first_line
-from .._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._database import first_line
+from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+
 from .settings import Environment
 
 __all__ = ["Periodic", "Task"]

@@ -16,17 +16,18 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._admin.workers import Idle, count_peers
-from .._consumer.budget import Budget
-from .._consumer.repairs import waits_in_use
-from .._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of, now
-from .._database.controls import list_controls, requests_to_workers
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Query, Tables, built_once
-from .._database.versions import has_v2
-from .._schedules.declared import DeclaredSchedules
-from .._schedules.outlook import Outlook, outlook_columns
-from .._telemetry.logs import log
+from sqlqueue._admin.workers import Idle, count_peers
+from sqlqueue._consumer.budget import Budget
+from sqlqueue._consumer.repairs import waits_in_use
+from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of, now
+from sqlqueue._database.controls import list_controls, requests_to_workers
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._database.versions import has_v2
+from sqlqueue._schedules.declared import DeclaredSchedules
+from sqlqueue._schedules.outlook import Outlook, outlook_columns
+from sqlqueue._telemetry.logs import log
+
 from .policy.fleet import ALONE, Place
 from .settings import Settings
 

@@ -7,10 +7,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._consumer.budget import Budget
-from .._consumer.repairs import Repairs
-from .._waiting.gate import Key
-from .._waiting.gates import concerns_each_worker, may_last
+from sqlqueue._consumer.budget import Budget
+from sqlqueue._consumer.repairs import Repairs
+from sqlqueue._waiting.gate import Key
+from sqlqueue._waiting.gates import concerns_each_worker, may_last
+
 from .pulse import Pulse
 
 __all__ = ["REPAIR_EVERY", "Repairer"]

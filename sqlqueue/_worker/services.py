@@ -9,20 +9,21 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
-from .._admin.controls import Controls
-from .._admin.workers import HEARTBEAT_SECONDS
-from .._consumer.consumer import Consumer
-from .._database import DATABASE_ERRORS
-from .._execution.limit_keys import declared_throttles
-from .._jobs.outcomes import Outcome, Status
-from .._jobs.tasks import entering
-from .._queue import QueueParts
-from .._runs.held_job import HeldJob
-from .._schedules.scheduler import Scheduler
-from .._telemetry.logs import log
-from .._waiting.pacer import Viewpoint
-from .._waiting.precedence import QueueOrder
-from ..events import WorkerStopping
+from sqlqueue._admin.controls import Controls
+from sqlqueue._admin.workers import HEARTBEAT_SECONDS
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._database import DATABASE_ERRORS
+from sqlqueue._execution.limit_keys import declared_throttles
+from sqlqueue._jobs.outcomes import Outcome, Status
+from sqlqueue._jobs.tasks import entering
+from sqlqueue._queue import QueueParts
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._schedules.scheduler import Scheduler
+from sqlqueue._telemetry.logs import log
+from sqlqueue._waiting.pacer import Viewpoint
+from sqlqueue._waiting.precedence import QueueOrder
+from sqlqueue.events import WorkerStopping
+
 from .change_listener import ChangeListener
 from .claimer import Claimer
 from .ended_jobs import EndedJobs

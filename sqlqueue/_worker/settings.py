@@ -12,8 +12,9 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from .._jobs.outcomes import Outcome
-from ..events import WorkerEvent
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue.events import WorkerEvent
+
 from .child_process import Fork
 from .wakeups import Wakeup
 

@@ -9,14 +9,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .._consumer.consumer import Consumer
-from .._consumer.settlements import Results, Settlement
-from .._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
-from .._jobs.outcomes import DONE, RETURNED, Status
-from .._lifecycle.transition import FollowUp
-from .._runs.held_job import HeldJob
-from .._waiting.gate import gated
-from ..events import SettlementFailed
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.settlements import Results, Settlement
+from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
+from sqlqueue._jobs.outcomes import DONE, RETURNED, Status
+from sqlqueue._lifecycle.transition import FollowUp
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._waiting.gate import gated
+from sqlqueue.events import SettlementFailed
+
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .intake import Intake

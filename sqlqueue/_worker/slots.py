@@ -12,15 +12,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from .._consumer.settlements import Results
-from .._execution.chunks import into_runs, run_chunk
-from .._jobs.outcomes import RETURNED, Outcome
-from .._jobs.registry import Registry
-from .._runs.handler_run import HandlerRun
-from .._runs.held_job import HeldJob
-from .._telemetry.event_bus import Listeners
-from .._telemetry.logs import log
-from ..events import JobProcessing
+from sqlqueue._consumer.settlements import Results
+from sqlqueue._execution.chunks import into_runs, run_chunk
+from sqlqueue._jobs.outcomes import RETURNED, Outcome
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._telemetry.logs import log
+from sqlqueue.events import JobProcessing
+
 from .ended_jobs import EndedJobs
 from .host import WorkerHost
 from .in_flight import InFlight

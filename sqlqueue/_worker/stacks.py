@@ -8,7 +8,7 @@ import re
 from itertools import takewhile
 from typing import NamedTuple
 
-from .._execution import handler_call, runner, timeouts
+from sqlqueue._execution import handler_call, runner, timeouts
 
 __all__ = ["Frame", "handler_stacks", "summarize"]
 

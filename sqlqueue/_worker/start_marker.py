@@ -8,13 +8,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
 
-from .._database import DATABASE_ERRORS, first_line
-from .._database.queue_database import QueueDatabase
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.outcomes import RETURNED, Outcome, Status
-from .._lifecycle.start_marks import mark_all, mark_each
-from .._runs.held_job import HeldJob
-from .._telemetry.logs import log
+from sqlqueue._database import DATABASE_ERRORS, first_line
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status
+from sqlqueue._lifecycle.start_marks import mark_all, mark_each
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log
 
 __all__ = ["StartMarker"]
 

@@ -12,27 +12,28 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .. import migrations
-from .._admin.same_tables import check_shard_is_distinct, marked
-from .._consumer.server_check import find_obstacle, find_risks
-from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of, table_name
-from .._database.connections.addresses import Likeness
-from .._database.defects import HOW_TO_REPAIR, find_defects
-from .._database.queue_database import QueueDatabase
-from .._database.schema import Tables
-from .._database.shards import leads_elsewhere
-from .._database.versions import HOW_TO_MIGRATE, table_version
-from .._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
-from .._execution.handler_sessions import is_async_type
-from .._jobs.job import Job
-from .._jobs.options import NO_PUSH_OPTIONS
-from .._jobs.registry import Registry
-from .._jobs.tasks import ADAPTER_JOBS, Task
-from .._schedules.declared import DeclaredSchedules
-from .._telemetry.logs import log
-from .._version import __version__
-from ..errors import NotTransactional, OptionError, UnusableDatabase
-from ..events import WorkerStarting
+from sqlqueue import migrations
+from sqlqueue._admin.same_tables import check_shard_is_distinct, marked
+from sqlqueue._consumer.server_check import find_obstacle, find_risks
+from sqlqueue._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of, table_name
+from sqlqueue._database.connections.addresses import Likeness
+from sqlqueue._database.defects import HOW_TO_REPAIR, find_defects
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.shards import leads_elsewhere
+from sqlqueue._database.versions import HOW_TO_MIGRATE, table_version
+from sqlqueue._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
+from sqlqueue._execution.handler_sessions import is_async_type
+from sqlqueue._jobs.job import Job
+from sqlqueue._jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue._schedules.declared import DeclaredSchedules
+from sqlqueue._telemetry.logs import log
+from sqlqueue._version import __version__
+from sqlqueue.errors import NotTransactional, OptionError, UnusableDatabase
+from sqlqueue.events import WorkerStarting
+
 from .outages import OutageMonitor
 from .policy.claiming import ERROR_PAUSE
 from .settings import Emit, Settings

@@ -9,12 +9,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from .._consumer.finding.finder import Finder
-from .._database.controls import CANCEL, RESTART, TERMINATE, paused_queues
-from .._database.queue_database import QueueDatabase
-from .._lifecycle.revoking import revocation_keys
-from .._workflows.nesting import Stop, stopped_batches
-from ..errors import LockTimeout
+from sqlqueue._consumer.finding.finder import Finder
+from sqlqueue._database.controls import CANCEL, RESTART, TERMINATE, paused_queues
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._lifecycle.revoking import revocation_keys
+from sqlqueue._workflows.nesting import Stop, stopped_batches
+from sqlqueue.errors import LockTimeout
+
 from .in_flight import InFlight
 from .pulse import Pulse
 

@@ -14,18 +14,19 @@ from functools import partial
 
 from sqlalchemy import Engine
 
-from .._database import database_of
-from .._database.connections.connecting import check_copying
-from .._database.connections.quota import ConnectionQuota, Urgency, within_quota
-from .._execution.event_loop import HandlerLoop
-from .._execution.loop_pools import use_separate_pools
-from .._jobs.delivery import Delivery
-from .._jobs.tasks import entering
-from .._queue import QueueParts
-from .._runs.held_job import HeldJob
-from .._telemetry.logs import log, logged_shard
-from .._telemetry.tracing import untraced
-from ..events import WorkerInterrupted, WorkerStopping
+from sqlqueue._database import database_of
+from sqlqueue._database.connections.connecting import check_copying
+from sqlqueue._database.connections.quota import ConnectionQuota, Urgency, within_quota
+from sqlqueue._execution.event_loop import HandlerLoop
+from sqlqueue._execution.loop_pools import use_separate_pools
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.tasks import entering
+from sqlqueue._queue import QueueParts
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log, logged_shard
+from sqlqueue._telemetry.tracing import untraced
+from sqlqueue.events import WorkerInterrupted, WorkerStopping
+
 from .host import WorkerHost
 from .isolation.loading import QueueLoader
 from .main_thread import MainThread

@@ -13,16 +13,17 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
-from .._admin.workers import DEAD_AFTER, HEARTBEAT_SECONDS, delete_dead_worker, was_running_jobs
-from .._consumer.held_leases import find_held_job, has_leases, holds_job
-from .._consumer.lanes import Lane, find_lanes
-from .._database import DATABASE_ERRORS, database_of, first_line, is_temporary
-from .._database.dialects.lock_waits import lock_waits
-from .._database.dialects.server_sessions import ServerSession, end_session, sessions_of
-from .._database.heartbeats import overdue_workers
-from .._database.queue_database import QueueDatabase
-from .._jobs.grace import Grace
-from .._telemetry.logs import log
+from sqlqueue._admin.workers import DEAD_AFTER, HEARTBEAT_SECONDS, delete_dead_worker, was_running_jobs
+from sqlqueue._consumer.held_leases import find_held_job, has_leases, holds_job
+from sqlqueue._consumer.lanes import Lane, find_lanes
+from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, is_temporary
+from sqlqueue._database.dialects.lock_waits import lock_waits
+from sqlqueue._database.dialects.server_sessions import ServerSession, end_session, sessions_of
+from sqlqueue._database.heartbeats import overdue_workers
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.grace import Grace
+from sqlqueue._telemetry.logs import log
+
 from .held_up_work import HeldUpWork
 from .outages import UNHEALTHY_AFTER
 

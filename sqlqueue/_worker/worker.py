@@ -19,17 +19,18 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from .._consumer.consumer import host_name
-from .._consumer.deliveries import check_lease, check_queues, check_weights
-from .._execution.blocking_calls import BlockingCalls
-from .._jobs.backoff import seconds
-from .._jobs.options import check_integer
-from .._jobs.outcomes import Status
-from .._jobs.tasks import Process, entering
-from .._queue import Queue, parts_of
-from .._telemetry.logs import log, logged_shard
-from .._telemetry.tracing import flush_before_exit, untraced
-from ..errors import OptionError, RegistrationError
+from sqlqueue._consumer.consumer import host_name
+from sqlqueue._consumer.deliveries import check_lease, check_queues, check_weights
+from sqlqueue._execution.blocking_calls import BlockingCalls
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.options import check_integer
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._telemetry.logs import log, logged_shard
+from sqlqueue._telemetry.tracing import flush_before_exit, untraced
+from sqlqueue.errors import OptionError, RegistrationError
+
 from .all_shards import AllShards
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Hosting, Settings

@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
-from .._database.schema import Tables
-from .._jobs.outcomes import Status
-from .._jobs.own_headers import CALLBACK_OF
-from .._jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.own_headers import CALLBACK_OF
+from sqlqueue._jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
 
 __all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
 

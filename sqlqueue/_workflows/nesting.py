@@ -11,14 +11,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json
-from .._database import Database, database_of, in_groups
-from .._database.schema import Query, Tables, built_once
-from .._jobs.findings import Findings
-from .._jobs.own_headers import CHECKPOINT, FINDINGS, STEPS
-from .._jobs.workflows import Workflow, depth_of
-from .._runs.held_job import HeldJob
-from ..errors import ArgumentError, OptionError
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._database import Database, database_of, in_groups
+from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._jobs.findings import Findings
+from sqlqueue._jobs.own_headers import CHECKPOINT, FINDINGS, STEPS
+from sqlqueue._jobs.workflows import Workflow, depth_of
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["RETRIED", "Stop", "check_may_add", "stopped_batches", "with_ancestors", "with_descendants"]
 

@@ -11,12 +11,12 @@ from functools import partial
 from typing import Literal
 
 from celery import Celery
+from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._queue import Queue
+from sqlqueue.errors import NotConfigured, OptionError, RegistrationError
 
-from .._jobs.options import check_queue_name
-from .._jobs.url_objects import URLText, unwrap_url
-from .._jobs.wording import type_name
-from .._queue import Queue
-from ..errors import NotConfigured, OptionError, RegistrationError
 from ._applications import Applications
 from ._bootstep import bootstep_for
 from ._control import Control, TwoSidedControl
@@ -151,7 +151,8 @@ def take_over(app: Celery, broker_url: URLText, *queues: str) -> int:
     Returns:
         How many were moved.
     """
-    from .._tasks.moving import Report
+    from sqlqueue._tasks.moving import Report
+
     from ._moving import open_broker
 
     _require_attached(app)

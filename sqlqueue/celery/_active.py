@@ -11,13 +11,13 @@ from typing import Any
 import sqlalchemy as sa
 from kombu.utils import json as kombu_json
 
-from .._admin.records import start_of
-from .._admin.worker_descriptions import HealthyWorker
-from .._arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
-from .._arguments.task_payloads import task_entry
-from .._jobs.task_ids import made_up_id
-from .._tasks.text import job_name, unparse
-from ..errors import ArgumentError
+from sqlqueue._admin.records import start_of
+from sqlqueue._admin.worker_descriptions import HealthyWorker
+from sqlqueue._arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
+from sqlqueue._arguments.task_payloads import task_entry
+from sqlqueue._jobs.task_ids import made_up_id
+from sqlqueue._tasks.text import job_name, unparse
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["describe_active"]
 

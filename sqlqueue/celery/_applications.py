@@ -16,17 +16,17 @@ from celery.app.defaults import DEFAULTS
 from celery.local import Proxy
 
 from celery import Celery, Task
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.tasks import Process
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import OptionError, RegistrationError
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs.tasks import Process
-from .._queue import Queue, parts_of
-from .._tasks.bridge import Bridge
-from .._telemetry.logs import log
-from ..errors import OptionError, RegistrationError
 from ._library import CeleryLibrary
 
 if TYPE_CHECKING:
-    from .._tasks.moving import OtherBroker
+    from sqlqueue._tasks.moving import OtherBroker
 
 __all__ = ["Applications"]
 

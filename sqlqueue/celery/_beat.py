@@ -13,15 +13,14 @@ from itertools import groupby
 from sqlalchemy import Connection
 
 from celery import Celery, beat, schedules
-
-from .._jobs.job import Job
-from .._jobs.options import NO_PUSH_OPTIONS
-from .._queue import parts_of
-from .._schedules.rules import Rule, cron_rule, interval_rule
-from .._schedules.values import Schedule
-from .._tasks.bridge import Bridge
-from .._tasks.text import job_name
-from ..errors import NotConfigured, OptionError
+from sqlqueue._jobs.job import Job
+from sqlqueue._jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._queue import parts_of
+from sqlqueue._schedules.rules import Rule, cron_rule, interval_rule
+from sqlqueue._schedules.values import Schedule
+from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._tasks.text import job_name
+from sqlqueue.errors import NotConfigured, OptionError
 
 __all__ = ["Beat"]
 

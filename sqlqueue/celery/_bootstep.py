@@ -11,8 +11,8 @@ from celery.utils.nodenames import worker_direct
 from celery.utils.text import str_to_list
 
 from celery import bootsteps
+from sqlqueue._queue import Queue
 
-from .._queue import Queue
 from ._applications import Applications
 from ._control import check_settings
 from ._differences import OWN_STEP

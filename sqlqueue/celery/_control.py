@@ -17,13 +17,13 @@ from kombu.exceptions import OperationalError
 from kombu.matcher import match
 
 from celery import Celery, states
+from sqlqueue._database.dialects.urls import BROKER_SCHEME
+from sqlqueue._lifecycle.revoking import revocation_key, revoke
+from sqlqueue._queue import parts_of
+from sqlqueue._tasks.bridge import Bridge, each_shard
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import LockTimeout, NotConfigured, SqlQueueError
 
-from .._database.dialects.urls import BROKER_SCHEME
-from .._lifecycle.revoking import revocation_key, revoke
-from .._queue import parts_of
-from .._tasks.bridge import Bridge, each_shard
-from .._telemetry.logs import log
-from ..errors import LockTimeout, NotConfigured, SqlQueueError
 from ._errors import translating_outages
 from ._events import NO_EVENTS
 from ._inspecting import QUESTIONS, answer

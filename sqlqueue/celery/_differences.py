@@ -14,11 +14,11 @@ from celery.worker import strategy
 
 import celery
 from celery import Celery, Task, signals
+from sqlqueue._jobs.tasks import Process
+from sqlqueue._tasks.versions import warn_if_untested
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import NotConfigured
 
-from .._jobs.tasks import Process
-from .._tasks.versions import warn_if_untested
-from .._telemetry.logs import log
-from ..errors import NotConfigured
 from ._events import NO_EVENTS
 
 __all__ = [

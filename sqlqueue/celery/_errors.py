@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from kombu import exceptions
 from sqlalchemy import exc
 
-from .._database import ErrorKind, kind_of
+from sqlqueue._database import ErrorKind, kind_of
 
 __all__ = ["translating_outages"]
 

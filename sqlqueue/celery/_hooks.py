@@ -9,9 +9,8 @@ from typing import Any
 from kombu import serialization
 
 from celery import Task
-
-from .._arguments.json_codecs import JSON
-from .._tasks.text import not_json, parse
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._tasks.text import not_json, parse
 
 __all__ = ["CeleryHooks"]
 

@@ -12,11 +12,11 @@ import sqlalchemy as sa
 from celery.concurrency import ALIASES
 
 from celery import Celery
+from sqlqueue._admin.worker_descriptions import HealthyWorker, healthy_workers
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import require_v4
+from sqlqueue._tasks.bridge import Bridge
 
-from .._admin.worker_descriptions import HealthyWorker, healthy_workers
-from .._database.schema import Tables
-from .._database.versions import require_v4
-from .._tasks.bridge import Bridge
 from ._active import describe_active
 from ._reading import held_jobs, read_shards
 

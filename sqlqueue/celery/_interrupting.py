@@ -15,10 +15,10 @@ from typing import Any, TypeVar
 
 from celery.exceptions import SoftTimeLimitExceeded
 
-from .._execution.gevent_timeouts import GreenletWatch, threads_are_greenlets
-from .._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
-from .._jobs.tasks import Interrupted
-from .._tasks.runs import TaskRun
+from sqlqueue._execution.gevent_timeouts import GreenletWatch, threads_are_greenlets
+from sqlqueue._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
+from sqlqueue._jobs.tasks import Interrupted
+from sqlqueue._tasks.runs import TaskRun
 
 __all__ = ["Interruptions", "holding_soft_limit"]
 

@@ -16,14 +16,14 @@ from celery.result import denied_join_result
 from celery.utils.nodenames import default_nodename
 
 from celery import Celery, Task
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs import tasks
+from sqlqueue._queue import parts_of
+from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._tasks.runs import Shared
+from sqlqueue._tasks.text import job_name
+from sqlqueue._telemetry.logs import log
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs import tasks
-from .._queue import parts_of
-from .._tasks.bridge import Bridge
-from .._tasks.runs import Shared
-from .._tasks.text import job_name
-from .._telemetry.logs import log
 from ._beat import Beat
 from ._control import check_settings
 from ._differences import (

@@ -14,8 +14,7 @@ from celery.app import trace
 from celery.worker import request, strategy
 
 from celery import Celery, signals
-
-from .._tasks.runs import Shared
+from sqlqueue._tasks.runs import Shared
 
 __all__ = ["log_like_celerys_worker", "logging_set_up"]
 

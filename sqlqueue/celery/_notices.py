@@ -16,11 +16,11 @@ from celery.canvas import maybe_signature
 from celery.worker import state
 
 from celery import exceptions, states
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.outcomes import Fail, Status
+from sqlqueue._tasks.runs import TaskRun, current_task
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs.failure import Reason
-from .._jobs.outcomes import Fail, Status
-from .._tasks.runs import TaskRun, current_task
 from ._requests import WorkerInfo, counts_in_sorted_set, make_request, state_of, wait_for_chord
 
 __all__ = ["CHORD_UNLOCK", "tell"]

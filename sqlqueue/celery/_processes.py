@@ -17,9 +17,9 @@ from typing import NamedTuple
 import billiard
 
 from celery import Celery, signals
+from sqlqueue._execution.fragile_code import is_closing_chord
+from sqlqueue._execution.timeouts import frames_from
 
-from .._execution.fragile_code import is_closing_chord
-from .._execution.timeouts import frames_from
 from ._logs import logging_set_up
 from ._requests import WorkerInfo
 

@@ -11,13 +11,13 @@ from typing import TypeVar
 import sqlalchemy as sa
 from kombu.exceptions import OperationalError
 
-from .._admin.states import in_state
-from .._consumer.lanes import find_lanes, in_lane
-from .._database import DATABASE_ERRORS, by_ready_index, first_line, now
-from .._database.schema import FAR, Tables
-from .._driver.states import lease_end, leased_by
-from .._queue import Queue, parts_of
-from .._tasks.bridge import each_shard
+from sqlqueue._admin.states import in_state
+from sqlqueue._consumer.lanes import find_lanes, in_lane
+from sqlqueue._database import DATABASE_ERRORS, by_ready_index, first_line, now
+from sqlqueue._database.schema import FAR, Tables
+from sqlqueue._driver.states import lease_end, leased_by
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.bridge import each_shard
 
 __all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
 

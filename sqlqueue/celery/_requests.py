@@ -14,12 +14,11 @@ from kombu import serialization
 from kombu.utils import json as kombu_json
 
 from celery import Celery, Task
-
-from .._arguments.task_payloads import StoredTask
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.outcomes import Release
-from .._tasks.runs import TaskRun
-from .._tasks.text import not_json, unparse
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.outcomes import Release
+from sqlqueue._tasks.runs import TaskRun
+from sqlqueue._tasks.text import not_json, unparse
 
 __all__ = ["WorkerInfo", "counts_in_sorted_set", "make_request", "state_of", "wait_for_chord"]
 

@@ -9,8 +9,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from celery import Task, exceptions, signals
-
-from .._tasks.runs import TaskRun, current_task
+from sqlqueue._tasks.runs import TaskRun, current_task
 
 __all__ = ["NOT_SENT", "RetryWatch"]
 

@@ -18,13 +18,13 @@ from celery.utils.time import rate
 from celery.worker import state, strategy
 
 from celery import Task, exceptions, signals, states
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.context import context_of
+from sqlqueue._jobs.outcomes import Fail
+from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._tasks.runs import TaskRun
+from sqlqueue.middleware.rate_limit import RateOfEachWorker
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs.context import context_of
-from .._jobs.outcomes import Fail
-from .._tasks.bridge import Bridge
-from .._tasks.runs import TaskRun
-from ..middleware.rate_limit import RateOfEachWorker
 from ._interrupting import Interruptions
 from ._requests import WorkerInfo, make_request, state_of, wait_for_chord
 from ._retries import NOT_SENT, RetryWatch

@@ -11,8 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from .._execution.timeouts import frames_from
-from .._tasks.runs import TaskRun, current_task
+from sqlqueue._execution.timeouts import frames_from
+from sqlqueue._tasks.runs import TaskRun, current_task
+
 from ._errors import translating_outages
 from ._interrupting import holding_soft_limit
 from ._notices import CHORD_UNLOCK

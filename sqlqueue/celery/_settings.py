@@ -9,12 +9,11 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from celery import Celery
-
-from .._database.dialects.urls import consumer_url
-from .._jobs.options import check_queue_name
-from .._jobs.parsing import parse_duration, parse_size
-from .._queue import Queue, parts_of
-from ..errors import OptionError
+from sqlqueue._database.dialects.urls import consumer_url
+from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._jobs.parsing import parse_duration, parse_size
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import OptionError
 
 __all__ = ["moved_queues", "queue_for", "read_setting"]
 

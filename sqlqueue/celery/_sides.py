@@ -12,12 +12,12 @@ from typing import Any
 import kombu
 
 from celery import Celery
+from sqlqueue._producer.joining import current_block
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.bridge import SEND_OPTIONS
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import NotConfigured
 
-from .._producer.joining import current_block
-from .._queue import Queue, parts_of
-from .._tasks.bridge import SEND_OPTIONS
-from .._telemetry.logs import log
-from ..errors import NotConfigured
 from ._control import check_settings
 from ._routing import bound_queues, is_own_broker
 from ._send_guard import send_guarded

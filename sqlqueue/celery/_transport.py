@@ -13,13 +13,13 @@ import sqlalchemy as sa
 from kombu.transport import TRANSPORT_ALIASES, base
 
 from celery import current_app
+from sqlqueue._admin.worker_descriptions import healthy_workers
+from sqlqueue._database.dialects.urls import BROKER_SCHEME, broker_label, consumer_url, read_url
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.bridge import each_shard
+from sqlqueue._version import __version__
+from sqlqueue.errors import NotConfigured
 
-from .._admin.worker_descriptions import healthy_workers
-from .._database.dialects.urls import BROKER_SCHEME, broker_label, consumer_url, read_url
-from .._queue import Queue, parts_of
-from .._tasks.bridge import each_shard
-from .._version import __version__
-from ..errors import NotConfigured
 from ._events import NO_EVENTS
 from ._reading import Unreachable, count_due, read_shards
 from ._settings import queue_for

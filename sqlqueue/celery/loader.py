@@ -15,9 +15,9 @@ from celery.app.control import Control
 from celery.loaders import default
 
 from celery import Celery
+from sqlqueue._database.dialects.urls import BROKER_SCHEME, consumer_url
+from sqlqueue.errors import NotConfigured
 
-from .._database.dialects.urls import BROKER_SCHEME, consumer_url
-from ..errors import NotConfigured
 from . import ATTACHED, _control, attach
 from ._settings import moved_queues, queue_for, read_setting
 

@@ -10,8 +10,9 @@ from typing import Any
 
 import click
 
-from .._jobs.parsing import parse_duration, parse_size, parse_timestamp
-from ..errors import OptionError
+from sqlqueue._jobs.parsing import parse_duration, parse_size, parse_timestamp
+from sqlqueue.errors import OptionError
+
 from .app import WrongUsage
 
 __all__ = ["DURATION", "MEBIBYTES", "QUEUE", "TIMESTAMP", "Parsed", "choice"]

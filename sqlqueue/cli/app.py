@@ -17,11 +17,12 @@ from typing import Any, Literal, TypeAlias
 
 import click
 
-from .._database import missing_file
-from .._database.dialects.urls import with_paths_from
-from .._queue import Queue, narrowed, parts_of
-from .._worker.import_path import add_current_directory
-from ..errors import OptionError, SqlQueueError
+from sqlqueue._database import missing_file
+from sqlqueue._database.dialects.urls import with_paths_from
+from sqlqueue._queue import Queue, narrowed, parts_of
+from sqlqueue._worker.import_path import add_current_directory
+from sqlqueue.errors import OptionError, SqlQueueError
+
 from .app_lookup import APP, App, import_app, import_hint
 from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json

@@ -15,8 +15,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from .._jobs.wording import type_name
-from .._queue import Queue, parts_of
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._queue import Queue, parts_of
+
 from .errors import WrongUsage
 
 __all__ = ["APP", "App", "app_of", "import_app", "import_hint", "import_value", "queues_in"]

@@ -9,8 +9,9 @@ from dataclasses import asdict
 
 import click
 
-from .._admin.batch_queries import BatchInfo
-from .._queue import Queue
+from sqlqueue._admin.batch_queries import BatchInfo
+from sqlqueue._queue import Queue
+
 from .app import Failure, open_queue, takes_database
 from .job_options import JOB_ID, LIMIT, takes_json
 from .output import add_to_total, format_time, plural, print_fields, print_json, print_table

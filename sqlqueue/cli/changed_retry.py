@@ -11,10 +11,11 @@ from collections.abc import Sequence
 
 import click
 
-from .._admin.changed_retries import RetryChanges
-from .._admin.rewind_lines import describe_rewind
-from .._admin.typed_arguments import TypedText
-from .._queue import Queue, parts_of
+from sqlqueue._admin.changed_retries import RetryChanges
+from sqlqueue._admin.rewind_lines import describe_rewind
+from sqlqueue._admin.typed_arguments import TypedText
+from sqlqueue._queue import Queue, parts_of
+
 from .app import tell
 from .errors import Failure, WrongUsage
 from .output import print_lines, printable

@@ -9,9 +9,10 @@ from collections.abc import Sequence
 
 import click
 
-from .._admin.cutoffs import last_queued_id
-from .._consumer.deliveries import check_queues
-from .._queue import parts_of
+from sqlqueue._admin.cutoffs import last_queued_id
+from sqlqueue._consumer.deliveries import check_queues
+from sqlqueue._queue import parts_of
+
 from .app import WrongUsage, open_queue, takes_database
 from .cutoffs import open_with_cutoff
 from .output import add_to_total, plural, printable

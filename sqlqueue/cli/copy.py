@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import click
 
-from .._admin.copying import copy_queue
-from .._database import missing_file
-from .._queue import Queue, parts_of
+from sqlqueue._admin.copying import copy_queue
+from sqlqueue._database import missing_file
+from sqlqueue._queue import Queue, parts_of
+
 from .app import Failure, configure, find_queue, takes_database
 from .output import plural
 

@@ -9,8 +9,9 @@ from typing import TypeVar
 
 import click
 
-from .._database.queue_database import QueueDatabase
-from .._queue import Queue, parts_of
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._queue import Queue, parts_of
+
 from .app import open_whole_queue
 from .shards import FIRST_ANSWER, HasShards
 

@@ -12,27 +12,28 @@ from functools import partial
 import click
 import sqlalchemy as sa
 
-from .. import migrations
-from .._admin.missing_keys import count_waiting_for_keys, find_missing_keys
-from .._admin.workers import is_unserved
-from .._consumer.server_check import find_obstacle, find_risks
-from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
-from .._database.connections.addresses import is_same_database
-from .._database.connections.async_engines import pool_capacity
-from .._database.defects import HOW_TO_REPAIR, find_defects
-from .._database.dialects.index_bloat import find_bloated_indexes
-from .._database.id_counters import find_low_counters
-from .._database.schema import Tables
-from .._database.session_check import Note, examine_sessions
-from .._database.versions import HOW_TO_MIGRATE, table_version
-from .._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
-from .._queue import Queue, parts_of
-from .._schedules.declared_rows import find_conflicts
-from .._schedules.stored_rows import scheduled_jobs
-from .._schedules.wrong_clock import find_schedules_ahead
-from .._worker.startup import check_engines
-from .._worker.worker import Worker, check_jobs
-from ..errors import SqlQueueError
+from sqlqueue import migrations
+from sqlqueue._admin.missing_keys import count_waiting_for_keys, find_missing_keys
+from sqlqueue._admin.workers import is_unserved
+from sqlqueue._consumer.server_check import find_obstacle, find_risks
+from sqlqueue._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
+from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.async_engines import pool_capacity
+from sqlqueue._database.defects import HOW_TO_REPAIR, find_defects
+from sqlqueue._database.dialects.index_bloat import find_bloated_indexes
+from sqlqueue._database.id_counters import find_low_counters
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.session_check import Note, examine_sessions
+from sqlqueue._database.versions import HOW_TO_MIGRATE, table_version
+from sqlqueue._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._schedules.declared_rows import find_conflicts
+from sqlqueue._schedules.stored_rows import scheduled_jobs
+from sqlqueue._schedules.wrong_clock import find_schedules_ahead
+from sqlqueue._worker.startup import check_engines
+from sqlqueue._worker.worker import Worker, check_jobs
+from sqlqueue.errors import SqlQueueError
+
 from .app import load_jobs, open_queue, setting, takes_database
 from .output import add_to_total, format_time, plural, printable
 

@@ -12,8 +12,9 @@ from contextlib import contextmanager
 import click
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from .._database.advice import unusable
-from ..errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
+from sqlqueue._database.advice import unusable
+from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
+
 from .output import printable
 
 __all__ = ["PASSWORD", "Failure", "NotHere", "WrongUsage", "in_one_line"]

@@ -13,16 +13,17 @@ from typing import Any
 
 import click
 
-from .._admin.changed_retries import RetryChanges
-from .._admin.cutoffs import failure_cutoff
-from .._admin.failed_jobs import FailedJobs
-from .._admin.job_filter import JobFilter
-from .._admin.retry_reports import RetryReport, preview_unserved, unserved_warnings
-from .._arguments.serialization import from_json, without_reserved
-from .._jobs.failure import Reason
-from .._jobs.options import check_queue_name
-from .._queue import parts_of
-from ..errors import ArgumentError
+from sqlqueue._admin.changed_retries import RetryChanges
+from sqlqueue._admin.cutoffs import failure_cutoff
+from sqlqueue._admin.failed_jobs import FailedJobs
+from sqlqueue._admin.job_filter import JobFilter
+from sqlqueue._admin.retry_reports import RetryReport, preview_unserved, unserved_warnings
+from sqlqueue._arguments.serialization import from_json, without_reserved
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._queue import parts_of
+from sqlqueue.errors import ArgumentError
+
 from ._types import QUEUE, TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, tell, with_options
 from .changed_retry import read_assignments, retry_changed

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from ..install._errors import InstallError
-from ..install._project import describe
+from sqlqueue.install._errors import InstallError
+from sqlqueue.install._project import describe
 
 __all__ = ["flask_context", "is_flask_app"]
 

@@ -11,13 +11,14 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from tempfile import TemporaryDirectory
 
-from .._execution.gevent_timeouts import threads_are_greenlets
-from .._jobs.tasks import entering
-from .._queue import parts_of
-from .._telemetry.logs import log
-from .._worker.isolation.template import CAN_FORK, Template
-from .._worker.settings import Hosting
-from .._worker.worker import Worker, process_of, request_stop, set_hosting
+from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
+from sqlqueue._jobs.tasks import entering
+from sqlqueue._queue import parts_of
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.isolation.template import CAN_FORK, Template
+from sqlqueue._worker.settings import Hosting
+from sqlqueue._worker.worker import Worker, process_of, request_stop, set_hosting
+
 from .app import WrongUsage
 
 __all__ = ["METRICS_VARIABLE", "forking", "preparing_forks"]

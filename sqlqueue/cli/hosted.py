@@ -17,12 +17,13 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from .._consumer.deliveries import check_queues
-from .._jobs.tasks import ADAPTER_JOBS
-from .._queue import Queue, parts_of
-from .._worker.settings import Hosting
-from .._worker.worker import Worker, request_stop, set_hosting
-from ..errors import OptionError
+from sqlqueue._consumer.deliveries import check_queues
+from sqlqueue._jobs.tasks import ADAPTER_JOBS
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._worker.settings import Hosting
+from sqlqueue._worker.worker import Worker, request_stop, set_hosting
+from sqlqueue.errors import OptionError
+
 from .work import metrics_served, work
 
 __all__ = ["HostedWorker", "native_queues", "set_up_loggers"]

@@ -13,21 +13,22 @@ from pathlib import Path
 
 import click
 
-from .._autogenerate import has_plugins
-from .._database import DATABASE_ERRORS, missing_file
-from .._database.defects import Defect, find_defects
-from .._database.versions import table_version
-from .._deprecated import install_flags
-from .._queue import Queue, parts_of
-from .._worker.import_path import add_current_directory
-from ..errors import SqlQueueError
-from ..install._code import RevisionCode, repair_code, upgrade_code
-from ..install._errors import InstallError
-from ..install._history import has_call, next_numbered_id
-from ..install._project import Project, read_env, working_in
-from ..install._revisions import add_revision, plan_upgrade
-from ..install._settings import Location, find_project, flask_directory
-from ..install._tables import tables_of
+from sqlqueue._autogenerate import has_plugins
+from sqlqueue._database import DATABASE_ERRORS, missing_file
+from sqlqueue._database.defects import Defect, find_defects
+from sqlqueue._database.versions import table_version
+from sqlqueue._deprecated import install_flags
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._worker.import_path import add_current_directory
+from sqlqueue.errors import SqlQueueError
+from sqlqueue.install._code import RevisionCode, repair_code, upgrade_code
+from sqlqueue.install._errors import InstallError
+from sqlqueue.install._history import has_call, next_numbered_id
+from sqlqueue.install._project import Project, read_env, working_in
+from sqlqueue.install._revisions import add_revision, plan_upgrade
+from sqlqueue.install._settings import Location, find_project, flask_directory
+from sqlqueue.install._tables import tables_of
+
 from .app import Failure, WrongUsage, find_queue, loaded_app, started_in, takes_database, tell
 from .flask_app import flask_context, is_flask_app
 from .output import printable

@@ -9,7 +9,8 @@ from typing import Any
 
 import click
 
-from ..errors import LockTimeout
+from sqlqueue.errors import LockTimeout
+
 from .app import Decorator, Failure
 from .output import plural
 

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import shlex
 
-from .._admin.display import can_run_now, why_not_run
-from .._admin.step_queries import StepInfo
-from .._jobs.steps import Kind
-from .._queue import Queue, parts_of
+from sqlqueue._admin.display import can_run_now, why_not_run
+from sqlqueue._admin.step_queries import StepInfo
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._queue import Queue, parts_of
 
 __all__ = ["explain_unchanged"]
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from .._admin.display import (
+from sqlqueue._admin.display import (
     format_age,
     format_arguments,
     format_duration,
@@ -24,17 +24,18 @@ from .._admin.display import (
     timeline,
     waits_for_ever,
 )
-from .._admin.fair_keys import largest_backlogs
-from .._admin.job_filter import JobFilter
-from .._admin.job_queries import info_of
-from .._admin.records import JobRecord
-from .._admin.search_terms import parse_search
-from .._admin.states import QUEUED, STATE_FILTERS, STATES
-from .._arguments.serialization import from_json
-from .._jobs.typed_values import syntax_error
-from .._queue import Queue, parts_of
-from .._steps.descendants import queued_descendants
-from ..errors import ArgumentError, UnknownJob
+from sqlqueue._admin.fair_keys import largest_backlogs
+from sqlqueue._admin.job_filter import JobFilter
+from sqlqueue._admin.job_queries import info_of
+from sqlqueue._admin.records import JobRecord
+from sqlqueue._admin.search_terms import parse_search
+from sqlqueue._admin.states import QUEUED, STATE_FILTERS, STATES
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._jobs.typed_values import syntax_error
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._steps.descendants import queued_descendants
+from sqlqueue.errors import ArgumentError, UnknownJob
+
 from ._types import DURATION, QUEUE, TIMESTAMP, choice
 from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume

@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from ..logs import JobFilter, JSONFormatter
+from sqlqueue.logs import JobFilter, JSONFormatter
+
 from .output import printable
 
 __all__ = ["has_log_handlers", "log_to_stderr", "print_json", "use_json"]

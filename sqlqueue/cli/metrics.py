@@ -13,10 +13,11 @@ from prometheus_client import REGISTRY, CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
-from .._queue import Queue
-from .._telemetry.logs import log
-from .._telemetry.tracing import untraced
-from ..prometheus import Metrics
+from sqlqueue._queue import Queue
+from sqlqueue._telemetry.logs import log
+from sqlqueue._telemetry.tracing import untraced
+from sqlqueue.prometheus import Metrics
+
 from .app import WrongUsage
 from .metric_files import PREFIX, MetricFiles
 

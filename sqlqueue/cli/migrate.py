@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import click
 
-from .. import migrations
-from .._database import OFFLINE_URLS
-from .._database.defects import find_defects
-from .._database.versions import table_version
-from .._queue import parts_of
-from ..install._direct import apply_steps, render_script, render_sql
-from ..migrations._citus import render_triggers, unprotected_tables
+from sqlqueue import migrations
+from sqlqueue._database import OFFLINE_URLS
+from sqlqueue._database.defects import find_defects
+from sqlqueue._database.versions import table_version
+from sqlqueue._queue import parts_of
+from sqlqueue.install._direct import apply_steps, render_script, render_sql
+from sqlqueue.migrations._citus import render_triggers, unprotected_tables
+
 from ._types import choice
 from .app import WrongUsage, find_queue, open_queue, takes_database
 from .install import install  # earlier releases define it here

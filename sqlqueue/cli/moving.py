@@ -13,12 +13,13 @@ from typing import cast
 
 import click
 
-from .._admin.cutoffs import last_queued_id
-from .._database import missing_file
-from .._jobs.options import check_queue_name
-from .._queue import Queue, parts_of
-from .._tasks.handing_back import HandBack
-from .._tasks.moving import MovingLibrary, Report
+from sqlqueue._admin.cutoffs import last_queued_id
+from sqlqueue._database import missing_file
+from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.handing_back import HandBack
+from sqlqueue._tasks.moving import MovingLibrary, Report
+
 from ._types import choice
 from .app import Decorator, load_jobs, open_whole_queue, read_url, setting, split_list, takes_app, with_options
 from .errors import Failure, WrongUsage, in_one_line

@@ -15,8 +15,8 @@ from datetime import UTC, datetime
 
 import click
 
-from .._jobs.wording import plain_number
-from .._runs.held_job import Progress
+from sqlqueue._jobs.wording import plain_number
+from sqlqueue._runs.held_job import Progress
 
 __all__ = [
     "COLLECTED",

@@ -14,7 +14,7 @@ from typing import Any
 
 import click
 
-from .._version import __version__
+from sqlqueue._version import __version__
 
 __all__ = ["Program", "main"]
 

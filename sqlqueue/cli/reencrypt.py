@@ -10,8 +10,9 @@ from itertools import islice
 
 import click
 
-from .._admin import reencryption
-from .._queue import parts_of
+from sqlqueue._admin import reencryption
+from sqlqueue._queue import parts_of
+
 from .app import Failure, WrongUsage, load_jobs, open_queue, takes_app
 from .job_options import takes_json
 from .output import add_to_total, plural, print_json, print_lines

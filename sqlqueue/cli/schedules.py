@@ -9,8 +9,9 @@ from dataclasses import asdict
 
 import click
 
-from .._queue import parts_of
-from .._schedules.values import ScheduleInfo
+from sqlqueue._queue import parts_of
+from sqlqueue._schedules.values import ScheduleInfo
+
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
 from .output import add_to_total, format_time, print_json, print_lines, table
 

@@ -11,10 +11,11 @@ from typing import Any, TypeAlias
 
 import click
 
-from .._admin.shards import ask_shards
-from .._database import missing_file
-from .._database.queue_database import QueueDatabase
-from .._queue import Queue, parts_of
+from sqlqueue._admin.shards import ask_shards
+from sqlqueue._database import missing_file
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._queue import Queue, parts_of
+
 from .errors import Failure, NotHere, WrongUsage, in_one_line
 from .output import COLLECTED, Collected, print_json
 

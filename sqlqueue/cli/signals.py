@@ -9,8 +9,9 @@ from dataclasses import asdict
 
 import click
 
-from .._jobs.typed_values import parse_value
-from .._queue import parts_of
+from sqlqueue._jobs.typed_values import parse_value
+from sqlqueue._queue import parts_of
+
 from ._types import DURATION
 from .app import Failure, open_queue, takes_database
 from .job_options import LIMIT, takes_json

@@ -10,7 +10,8 @@ from contextlib import suppress
 from types import ModuleType
 from typing import Any
 
-from .._queue import Queue
+from sqlqueue._queue import Queue
+
 from .app_lookup import App, app_of, import_value, queues_in
 from .errors import WrongUsage
 

@@ -9,8 +9,9 @@ from contextlib import suppress
 
 import click
 
-from .._jobs.extras import install_command
-from .._queue import Queue
+from sqlqueue._jobs.extras import install_command
+from sqlqueue._queue import Queue
+
 from .app import Failure, WrongUsage, load_jobs, open_whole_queue, takes_database
 
 __all__ = ["demo", "web"]
@@ -49,13 +50,13 @@ def demo(in_browser: bool, port: int) -> None:
     Run a demo in a temporary database.
     """
     if in_browser:
-        from .._demo_shop import open_shop
+        from sqlqueue._demo_shop import open_shop
 
         with open_shop() as queue:
             click.echo("an example shop is taking orders; try a search for 4711")
             _serve(queue, LOCAL[0], port, read_only=False)
     else:
-        from ..demo import run
+        from sqlqueue.demo import run
 
         run()
 
@@ -65,7 +66,7 @@ def _serve(queue: Queue, host: str, port: int, *, read_only: bool) -> None:
         import uvicorn
         from starlette.middleware.trustedhost import TrustedHostMiddleware
 
-        from ..web import dashboard
+        from sqlqueue.web import dashboard
     except ImportError:
         raise WrongUsage(f"the dashboard needs more packages: {install_command('web')}") from None
     authorize = None if read_only else lambda request: "somebody on this computer"

@@ -21,17 +21,18 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from .._consumer.deliveries import check_queues
-from .._jobs.extras import install_command
-from .._queue import Queue, parts_of
-from .._worker import Worker
-from .._worker.channel import Channel
-from .._worker.group.cores import usable_cores
-from .._worker.group.group import Group
-from .._worker.group.messages import Failed, Shards
-from .._worker.group.reporter import Reporter
-from .._worker.worker import settings_of
-from ..events import Event
+from sqlqueue._consumer.deliveries import check_queues
+from sqlqueue._jobs.extras import install_command
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._worker import Worker
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.group.cores import usable_cores
+from sqlqueue._worker.group.group import Group
+from sqlqueue._worker.group.messages import Failed, Shards
+from sqlqueue._worker.group.reporter import Reporter
+from sqlqueue._worker.worker import settings_of
+from sqlqueue.events import Event
+
 from ._types import DURATION, MEBIBYTES, Parsed, choice
 from .app import (
     Failure,

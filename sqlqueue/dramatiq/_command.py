@@ -14,8 +14,7 @@ from functools import partial
 from types import FrameType
 
 import dramatiq
-
-from .._queue import Queue
+from sqlqueue._queue import Queue
 
 __all__ = ["Command", "find_command"]
 

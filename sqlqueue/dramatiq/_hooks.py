@@ -9,9 +9,9 @@ from typing import Any
 from dramatiq.results import Results
 
 import dramatiq
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._tasks.text import parse
 
-from .._arguments.json_codecs import JSON
-from .._tasks.text import parse
 from ._messages import checked_encoder
 
 __all__ = ["DramatiqHooks"]

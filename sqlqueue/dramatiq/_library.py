@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any
 from dramatiq.broker import Broker, MessageProxy
 
 import dramatiq
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.outcomes import Fail
+from sqlqueue._jobs.tasks import Process
+from sqlqueue._tasks.runs import Shared, TaskRun
+from sqlqueue._tasks.versions import warn_if_untested
 
-from .._arguments.task_payloads import StoredTask
-from .._jobs.failure import Reason
-from .._jobs.outcomes import Fail
-from .._jobs.tasks import Process
-from .._tasks.runs import Shared, TaskRun
-from .._tasks.versions import warn_if_untested
 from ._differences import report_differences
 from ._messages import restore_message
 
 if TYPE_CHECKING:
-    from .._tasks.moving import OtherBroker
+    from sqlqueue._tasks.moving import OtherBroker
 
 __all__ = ["DramatiqLibrary"]
 

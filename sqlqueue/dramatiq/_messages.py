@@ -11,9 +11,8 @@ from typing import Any
 from dramatiq.common import current_millis
 
 import dramatiq
-
-from .._arguments.task_payloads import StoredTask
-from .._tasks.text import not_json, unparse
+from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._tasks.text import not_json, unparse
 
 __all__ = ["checked_encoder", "restore_message"]
 

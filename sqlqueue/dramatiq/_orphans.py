@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from .._worker.policy.shutdown import GRACE
+from sqlqueue._worker.policy.shutdown import GRACE
 
 __all__ = ["end_with_main_process"]
 

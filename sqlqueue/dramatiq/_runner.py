@@ -13,15 +13,15 @@ from collections.abc import Collection
 from contextlib import ExitStack
 
 import dramatiq
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._telemetry.logs import log
+from sqlqueue._telemetry.tracing import flush_before_exit
+from sqlqueue._worker.settings import Hosting
+from sqlqueue.cli.forks import METRICS_VARIABLE
+from sqlqueue.cli.hosted import HostedWorker, native_queues, set_up_loggers
+from sqlqueue.cli.work import metrics_served
+from sqlqueue.errors import OptionError, SqlQueueError
 
-from .._queue import Queue, parts_of
-from .._telemetry.logs import log
-from .._telemetry.tracing import flush_before_exit
-from .._worker.settings import Hosting
-from ..cli.forks import METRICS_VARIABLE
-from ..cli.hosted import HostedWorker, native_queues, set_up_loggers
-from ..cli.work import metrics_served
-from ..errors import OptionError, SqlQueueError
 from ._command import Command
 
 __all__ = ["Runner"]

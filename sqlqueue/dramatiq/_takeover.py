@@ -9,10 +9,10 @@ from queue import Empty
 from typing import Any, NoReturn, cast
 
 import dramatiq
+from sqlqueue._queue import Queue
+from sqlqueue._tasks.versions import warn_if_untested
+from sqlqueue._telemetry.tracing import flush_before_exit
 
-from .._queue import Queue
-from .._tasks.versions import warn_if_untested
-from .._telemetry.tracing import flush_before_exit
 from ._command import find_command
 from ._library import DramatiqLibrary
 from ._orphans import end_with_main_process

@@ -4,9 +4,10 @@ Create or upgrade the tables: directly, or with a revision for an Alembic projec
 
 from __future__ import annotations
 
-from .. import _autogenerate
-from .._database import OFFLINE_URLS as OFFLINE_URLS
-from .._deprecated import Operations, create_tables, render_ddl, render_operations, tables_exist
+from sqlqueue import _autogenerate
+from sqlqueue._database import OFFLINE_URLS as OFFLINE_URLS
+from sqlqueue._deprecated import Operations, create_tables, render_ddl, render_operations, tables_exist
+
 from ._direct import migrate, render_sql, repair
 from ._errors import AlreadyInstalled, InstallError
 from ._revisions import Revision, write_revision

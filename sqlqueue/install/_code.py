@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .. import migrations
-from .._database.schema import Tables
+from sqlqueue import migrations
+from sqlqueue._database.schema import Tables
+
 from ._tables import names_of
 
 LINES_TO_PASTE = """\

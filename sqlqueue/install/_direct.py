@@ -11,15 +11,16 @@ import sqlalchemy as sa
 from alembic import operations
 from alembic.migration import MigrationContext
 
-from .. import migrations
-from .._database import OFFLINE_URLS, schema_of
-from .._database.defects import Defect, find_defects
-from .._database.schema import Tables, build_tables
-from .._database.table_repair import repair_tables
-from .._database.versions import table_version
-from .._queue import Queue, parts_of
-from ..errors import OptionError, UnusableDatabase
-from ..migrations._exclusive import exclusive_transaction
+from sqlqueue import migrations
+from sqlqueue._database import OFFLINE_URLS, schema_of
+from sqlqueue._database.defects import Defect, find_defects
+from sqlqueue._database.schema import Tables, build_tables
+from sqlqueue._database.table_repair import repair_tables
+from sqlqueue._database.versions import table_version
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import OptionError, UnusableDatabase
+from sqlqueue.migrations._exclusive import exclusive_transaction
+
 from ._errors import InstallError
 from ._tables import names_of, tables_of
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ..errors import SqlQueueError
+from sqlqueue.errors import SqlQueueError
 
 
 class InstallError(SqlQueueError):

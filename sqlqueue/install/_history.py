@@ -12,7 +12,8 @@ from pathlib import Path
 import sqlalchemy as sa
 from alembic.script import ScriptDirectory
 
-from .._database.schema import Tables
+from sqlqueue._database.schema import Tables
+
 from ._tables import names_of
 
 # A random id of Alembic has twelve characters, and all of them may happen to be digits.

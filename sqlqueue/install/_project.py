@@ -14,7 +14,8 @@ import sqlalchemy as sa
 from alembic.config import Config
 from alembic.script import ScriptDirectory
 
-from ..errors import SqlQueueError
+from sqlqueue.errors import SqlQueueError
+
 from ._errors import InstallError
 
 TEMPLATE = "script.py.mako"

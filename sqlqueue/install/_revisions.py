@@ -10,12 +10,13 @@ from pathlib import Path
 
 from alembic import util
 
-from .. import migrations
-from .._database.connections.addresses import is_same_address
-from .._database.schema import Tables
-from .._deprecated import RevisionAsPath
-from .._queue import Queue, parts_of
-from ..errors import OptionError
+from sqlqueue import migrations
+from sqlqueue._database.connections.addresses import is_same_address
+from sqlqueue._database.schema import Tables
+from sqlqueue._deprecated import RevisionAsPath
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import OptionError
+
 from ._code import RevisionCode, upgrade_code
 from ._errors import InstallError
 from ._history import find_versions

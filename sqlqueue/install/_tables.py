@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from .._database import schema_of
-from .._database.schema import Tables, build_tables
-from .._queue import Queue, parts_of
+from sqlqueue._database import schema_of
+from sqlqueue._database.schema import Tables, build_tables
+from sqlqueue._queue import Queue, parts_of
+
 from ._errors import InstallError
 
 

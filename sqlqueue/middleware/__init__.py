@@ -30,7 +30,8 @@ name has its own. A job that has to wait loses no attempt.
 
 from __future__ import annotations
 
-from .._jobs.context import CallNext, Middleware
+from sqlqueue._jobs.context import CallNext, Middleware
+
 from .concurrency import WithoutOverlapping
 from .exceptions import FailOn, SkipIf, ThrottlesExceptions
 from .rate_limit import RateLimited

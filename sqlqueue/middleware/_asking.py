@@ -12,10 +12,10 @@ from functools import partial
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from .._jobs.delivery import Delivery
-from .._jobs.throttles import Throttle
-from .._runs.handler_run import Host, Store
-from .._waiting.permits import take_permits
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._runs.handler_run import Host, Store
+from sqlqueue._waiting.permits import take_permits
 
 __all__ = ["Answer", "PermitDesk"]
 

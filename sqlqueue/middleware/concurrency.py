@@ -9,14 +9,15 @@ from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 
-from .._jobs.backoff import MAX_DELAY, seconds
-from .._jobs.context import JobContext
-from .._jobs.delivery import Limit
-from .._jobs.options import MIN_DURATION, Key, check_key
-from .._jobs.outcomes import Release
-from .._runs.handler_run import HandlerRun, Store
-from .._waiting.limit_rows import SUFFIX_LENGTH
-from .._waiting.limits import Limits
+from sqlqueue._jobs.backoff import MAX_DELAY, seconds
+from sqlqueue._jobs.context import JobContext
+from sqlqueue._jobs.delivery import Limit
+from sqlqueue._jobs.options import MIN_DURATION, Key, check_key
+from sqlqueue._jobs.outcomes import Release
+from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._waiting.limit_rows import SUFFIX_LENGTH
+from sqlqueue._waiting.limits import Limits
+
 from .keys import AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]

@@ -11,19 +11,20 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from .._jobs.backoff import MAX_DELAY, seconds
-from .._jobs.context import JobContext, run_of
-from .._jobs.failure import words_of
-from .._jobs.findings import EXCUSED
-from .._jobs.middleware import Around
-from .._jobs.options import MIN_DURATION, Key, check_integer
-from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
-from .._jobs.throttles import BREAKER, Throttle
-from .._jobs.wording import duration_text
-from .._runs.handler_run import HandlerRun, Store
-from .._telemetry.logs import log
-from .._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
-from ..errors import OptionError
+from sqlqueue._jobs.backoff import MAX_DELAY, seconds
+from sqlqueue._jobs.context import JobContext, run_of
+from sqlqueue._jobs.failure import words_of
+from sqlqueue._jobs.findings import EXCUSED
+from sqlqueue._jobs.middleware import Around
+from sqlqueue._jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
+from sqlqueue._jobs.throttles import BREAKER, Throttle
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._telemetry.logs import log
+from sqlqueue._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
+from sqlqueue.errors import OptionError
+
 from .keys import MAX_COUNT, Throttling, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]

@@ -10,18 +10,18 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TypeAlias
 
-from .._database import DATABASE_ERRORS, ErrorKind, kind_of
-from .._jobs.context import JobContext, run_of
-from .._jobs.faults import RETRY_DELAY
-from .._jobs.middleware import Around
-from .._jobs.options import Key, check_key
-from .._jobs.outcomes import Release
-from .._jobs.stored_keys import shared_key
-from .._jobs.throttles import Throttle
-from .._jobs.wording import type_name
-from .._runs.handler_run import HandlerRun, Store
-from .._telemetry.logs import log
-from .._unique.freeing import LOCKED_KEY_PAUSE, start
+from sqlqueue._database import DATABASE_ERRORS, ErrorKind, kind_of
+from sqlqueue._jobs.context import JobContext, run_of
+from sqlqueue._jobs.faults import RETRY_DELAY
+from sqlqueue._jobs.middleware import Around
+from sqlqueue._jobs.options import Key, check_key
+from sqlqueue._jobs.outcomes import Release
+from sqlqueue._jobs.stored_keys import shared_key
+from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._telemetry.logs import log
+from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, start
 
 __all__ = [
     "MAX_COUNT",

@@ -12,14 +12,15 @@ from datetime import timedelta
 from itertools import dropwhile, takewhile
 from operator import attrgetter
 
-from .._jobs.backoff import MAX_DELAY, MAX_DURATION, seconds
-from .._jobs.context import JobContext
-from .._jobs.options import MIN_DURATION, Key, check_integer
-from .._jobs.outcomes import Release, Throttled
-from .._jobs.stored_keys import shared_key
-from .._jobs.throttles import RATE, Throttle
-from .._runs.handler_run import HandlerRun, Store
-from ..errors import OptionError
+from sqlqueue._jobs.backoff import MAX_DELAY, MAX_DURATION, seconds
+from sqlqueue._jobs.context import JobContext
+from sqlqueue._jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._jobs.outcomes import Release, Throttled
+from sqlqueue._jobs.stored_keys import shared_key
+from sqlqueue._jobs.throttles import RATE, Throttle
+from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue.errors import OptionError
+
 from ._asking import PermitDesk
 from .keys import MAX_COUNT, Throttling, jittered, released_in_trouble
 

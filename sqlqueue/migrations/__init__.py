@@ -14,7 +14,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
+
 from . import _citus, _journal, v0, v1, v2, v3, v4
 from ._resumable import Resumable
 from ._script import operations_for

@@ -13,7 +13,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..errors import UnusableDatabase
+from sqlqueue.errors import UnusableDatabase
+
 from . import _locking, _transaction
 from ._lock_watch import LockWatch
 from ._script import ScriptedIndexes

@@ -14,7 +14,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..errors import UnusableDatabase
+from sqlqueue.errors import UnusableDatabase
 
 PATIENCE = 60.0  # seconds for which a migration tries to get a lock
 LOCK_RETRY_PAUSE = 1.0

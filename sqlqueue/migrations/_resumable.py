@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..errors import UnusableDatabase
+from sqlqueue.errors import UnusableDatabase
 
 SQLITE_DROPS_COLUMNS = (3, 35)
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
-from .._jobs.delivery import Delivery
-from .._jobs.failure import one_line
-from .._jobs.faults import refuse, wait_for_broker, wait_or_fail
-from .._jobs.outcomes import Outcome
-from .._runs.held_job import HeldJob
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import one_line
+from sqlqueue._jobs.faults import refuse, wait_for_broker, wait_or_fail
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._runs.held_job import HeldJob
+
 from ._destination import Message, Receipts, overtaken
 
 __all__ = ["redacted", "sort_out", "time_limited"]

@@ -11,9 +11,10 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
-from .._jobs.backoff import seconds
-from .._jobs.extras import install_command
-from ..errors import OptionError
+from sqlqueue._jobs.backoff import seconds
+from sqlqueue._jobs.extras import install_command
+from sqlqueue.errors import OptionError
+
 from ._destination import Message, Receipts
 
 __all__ = ["TOPIC_WAIT", "check_timeout", "import_client", "one_per_key", "split_url", "unanswered"]

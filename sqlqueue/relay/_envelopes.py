@@ -13,10 +13,10 @@ from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
 
-from .._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
-from .._arguments.class_codecs import BUILTIN_CODECS
-from .._arguments.codec_choice import codec_for
-from .._arguments.json_codecs import (
+from sqlqueue._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
+from sqlqueue._arguments.class_codecs import BUILTIN_CODECS
+from sqlqueue._arguments.codec_choice import codec_for
+from sqlqueue._arguments.json_codecs import (
     ANY_CODEC,
     MAX_LEVELS,
     STR_CODEC,
@@ -27,14 +27,15 @@ from .._arguments.json_codecs import (
     dict_codec,
     list_codec,
 )
-from .._arguments.serialization import to_json
-from .._database.schema import in_utc
-from .._jobs.chunked import ITEM
-from .._jobs.delivery import Delivery
-from .._jobs.messages import NO_ID
-from .._jobs.options import SURROGATE
-from .._jobs.wording import type_name
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import to_json
+from sqlqueue._database.schema import in_utc
+from sqlqueue._jobs.chunked import ITEM
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.messages import NO_ID
+from sqlqueue._jobs.options import SURROGATE
+from sqlqueue._jobs.wording import type_name
+from sqlqueue.errors import ArgumentError
+
 from ._destination import Message
 
 __all__ = ["TOMBSTONE", "Envelope", "payload_of"]

@@ -12,10 +12,11 @@ from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from typing import Any
 
-from .._jobs.options import check_text
-from .._jobs.url_objects import URLText, unwrap_url
-from .._jobs.wording import duration_text
-from ..errors import OptionError
+from sqlqueue._jobs.options import check_text
+from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue.errors import OptionError
+
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._kafka_settings import producer_settings

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any
 
-from ..errors import OptionError
+from sqlqueue.errors import OptionError
 
 __all__ = ["producer_settings"]
 

@@ -9,8 +9,9 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from .._jobs.faults import fault_of
-from .._jobs.findings import Fault
+from sqlqueue._jobs.faults import fault_of
+from sqlqueue._jobs.findings import Fault
+
 from ._destination import Message, Receipts
 
 __all__ = ["Attempt", "send_narrowing"]

@@ -17,9 +17,10 @@ from itertools import takewhile
 from typing import Any
 from urllib.parse import unquote
 
-from .._jobs.url_objects import URLText, unwrap_url
-from .._jobs.wording import duration_text
-from ..errors import OptionError
+from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue.errors import OptionError
+
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
 from ._destination import Message, Publisher, Receipts

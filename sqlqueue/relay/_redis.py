@@ -11,8 +11,9 @@ from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from .._jobs.options import check_integer
-from .._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._jobs.options import check_integer
+from sqlqueue._jobs.url_objects import URLText, unwrap_url
+
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts
 from ._narrowing import send_narrowing

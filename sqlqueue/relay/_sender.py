@@ -7,10 +7,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from .._jobs.chunked import ItemOutcomes
-from .._jobs.faults import wait_for_broker
-from .._jobs.outcomes import Outcome
-from .._runs.held_job import HeldJob
+from sqlqueue._jobs.chunked import ItemOutcomes
+from sqlqueue._jobs.faults import wait_for_broker
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._runs.held_job import HeldJob
+
 from ._answers import redacted, sort_out, time_limited
 from ._destination import Destination, Message, Receipts
 from ._pool import PublisherPool

@@ -14,8 +14,9 @@ from datetime import timedelta
 from functools import lru_cache, partial
 from typing import Any
 
-from .._jobs.url_objects import URLText, unwrap_url
-from ..errors import OptionError
+from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue.errors import OptionError
+
 from ._clients import TOPIC_WAIT, check_timeout, import_client, one_per_key, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._narrowing import send_narrowing

@@ -9,7 +9,8 @@ import time
 from collections.abc import Iterable
 from datetime import timedelta
 
-from .._jobs.backoff import seconds
+from sqlqueue._jobs.backoff import seconds
+
 from ._destination import Message, Receipts
 
 __all__ = ["Topics"]

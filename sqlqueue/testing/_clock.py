@@ -13,28 +13,29 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import from_json, to_json
-from .._database import before, has_steps
-from .._database.expressions import microseconds
-from .._database.schema import Instant, Tables
-from .._database.versions import existing_columns
-from .._driver.edit import move_timestamps_back, update_by_key
-from .._jobs.backoff import seconds as duration
-from .._jobs.job import BoundJob
-from .._jobs.own_headers import CLOCK_OFFSET
-from .._jobs.registry import Registry
-from .._jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
-from .._queue import Queue, parts_of
-from .._schedules.declared_rows import shift_declared
-from .._schedules.rules import EPOCH
-from .._schedules.stored_rows import shift_stored
-from ..errors import ArgumentError
+from sqlqueue._arguments.serialization import from_json, to_json
+from sqlqueue._database import before, has_steps
+from sqlqueue._database.expressions import microseconds
+from sqlqueue._database.schema import Instant, Tables
+from sqlqueue._database.versions import existing_columns
+from sqlqueue._driver.edit import move_timestamps_back, update_by_key
+from sqlqueue._jobs.backoff import seconds as duration
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.own_headers import CLOCK_OFFSET
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._schedules.declared_rows import shift_declared
+from sqlqueue._schedules.rules import EPOCH
+from sqlqueue._schedules.stored_rows import shift_stored
+from sqlqueue.errors import ArgumentError
+
 from ._transactions import Target, call_async, database_on, shards_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._jobs.session_types import AnyAsyncSession
+    from sqlqueue._jobs.session_types import AnyAsyncSession
 
 __all__ = ["Clock"]
 

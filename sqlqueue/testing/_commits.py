@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from .._database.connections.sessions import sync_session
-from .._patches.dialects import calling_after_commit
+from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._patches.dialects import calling_after_commit
 
 __all__ = ["Commits"]
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal, get_args
 
-from .._jobs.delivery import Delivery
-from .._jobs.job import Job
-from .._queue import Queue, parts_of
-from ..errors import OptionError
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.job import Job
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import OptionError
 
 __all__ = ["Death", "WorkerDied", "dies_now", "worker_dies"]
 

@@ -10,10 +10,11 @@ from datetime import timedelta
 from itertools import cycle
 from typing import TYPE_CHECKING, Any
 
-from .._consumer.deliveries import Queues
-from .._jobs.options import check_integer
-from .._jobs.outcomes import Status
-from .._queue import Queue, parts_of
+from sqlqueue._consumer.deliveries import Queues
+from sqlqueue._jobs.options import check_integer
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._queue import Queue, parts_of
+
 from ._records import JobRun, Recorded
 from ._stepped_worker import DIED, MAX_DELIVERIES, SteppedWorker
 from ._transactions import Target, call_async, database_on, shards_on
@@ -21,7 +22,7 @@ from ._transactions import Target, call_async, database_on, shards_on
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._jobs.session_types import AnyAsyncSession
+    from sqlqueue._jobs.session_types import AnyAsyncSession
 
 __all__ = ["Drained", "drain", "drain_async"]
 

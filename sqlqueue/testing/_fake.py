@@ -11,19 +11,20 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
-from .._arguments.serialization import from_json
-from .._database.connections import zope
-from .._database.connections.sessions import sync_session
-from .._jobs.job import BoundJob, Job, Pushed
-from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
-from .._jobs.own_headers import without_own_headers
-from .._jobs.registry import Registry
-from .._jobs.wording import type_name
-from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
-from .._producer.after_commit import OpenTransaction, follow_transaction
-from .._queue import Queue, parts_of
-from .._schedules.rules import shown_rule
-from .._schedules.values import Schedule
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._database.connections import zope
+from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._jobs.job import BoundJob, Job, Pushed
+from sqlqueue._jobs.options import NO_PUSH_OPTIONS, PushOptions
+from sqlqueue._jobs.own_headers import without_own_headers
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
+from sqlqueue._producer.after_commit import OpenTransaction, follow_transaction
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._schedules.rules import shown_rule
+from sqlqueue._schedules.values import Schedule
+
 from ._records import PushedJob, Recorded, arguments_of
 
 __all__ = ["IDS", "Pushes", "RecordedSchedule", "fake", "follow_unwritten"]

@@ -10,20 +10,21 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
-from .._database.queue_database import QueueDatabase
-from .._execution.blocking_calls import BlockingCalls
-from .._execution.greenlets import GREENLET_CALLS, await_only, can_await
-from .._execution.handler_sessions import HandlerSession, SessionType, open_within_share
-from .._execution.lifespan import Lifespan
-from .._execution.runner import run_delivery, run_delivery_async
-from .._execution.transactional import Complete, Work, run_in_session
-from .._jobs.outcomes import RETURNED, Outcome
-from .._jobs.tasks import Process, entering
-from .._queue import Queue, QueueParts, parts_of
-from .._runs.handler_run import HandlerRun, Host
-from .._runs.held_job import HeldJob
-from .._worker.host import WorkerHost
-from .._worker.settings import Settings
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._execution.blocking_calls import BlockingCalls
+from sqlqueue._execution.greenlets import GREENLET_CALLS, await_only, can_await
+from sqlqueue._execution.handler_sessions import HandlerSession, SessionType, open_within_share
+from sqlqueue._execution.lifespan import Lifespan
+from sqlqueue._execution.runner import run_delivery, run_delivery_async
+from sqlqueue._execution.transactional import Complete, Work, run_in_session
+from sqlqueue._jobs.outcomes import RETURNED, Outcome
+from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._queue import Queue, QueueParts, parts_of
+from sqlqueue._runs.handler_run import HandlerRun, Host
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._worker.host import WorkerHost
+from sqlqueue._worker.settings import Settings
+
 from ._deaths import WorkerDied, dies_now
 from ._joined_sessions import open_joined
 

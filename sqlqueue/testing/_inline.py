@@ -18,19 +18,20 @@ from functools import cache, partial
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .._consumer.requests import ClaimRequest
-from .._database.connections.addresses import is_same_database
-from .._database.connections.sessions import jobs_bind
-from .._driver.wait import make_new_jobs_due
-from .._execution.greenlets import await_only, can_await
-from .._jobs.endings import LEAVING
-from .._jobs.outcomes import Status
-from .._jobs.stored_keys import stored_once_key
-from .._producer.pusher import Recipient
-from .._queue import Queue, parts_of
-from .._runs.held_job import HeldJob
-from .._unique.taking import taken_among
-from ..errors import NotTransactional
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.sessions import jobs_bind
+from sqlqueue._driver.wait import make_new_jobs_due
+from sqlqueue._execution.greenlets import await_only, can_await
+from sqlqueue._jobs.endings import LEAVING
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.stored_keys import stored_once_key
+from sqlqueue._producer.pusher import Recipient
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._unique.taking import taken_among
+from sqlqueue.errors import NotTransactional
+
 from ._commits import Commits
 from ._records import JobRun, Recorded
 from ._stepped_worker import SteppedWorker

@@ -11,12 +11,12 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
-from .._database.connections.sessions import is_sharded, pinned
-from .._database.dialects.sqlite import TEST_SAVEPOINTS
-from .._database.queue_database import QueueDatabase, is_async_instance
-from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
-from .._patches.session_scopes import registered
-from ..errors import NotTransactional
+from sqlqueue._database.connections.sessions import is_sharded, pinned
+from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
+from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
+from sqlqueue._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
+from sqlqueue._patches.session_scopes import registered
+from sqlqueue.errors import NotTransactional
 
 __all__ = ["open_joined"]
 

@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
-from .._arguments.serialization import read_value, without_reserved
-from .._jobs.failure import Reason
-from .._jobs.options import Key
-from .._jobs.outcomes import Status
-from .._jobs.registry import Registry
-from .._jobs.wording import plain_number
-from .._runs.held_job import HeldJob
-from ..errors import SqlQueueError
+from sqlqueue._arguments.serialization import read_value, without_reserved
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.options import Key
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.wording import plain_number
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue.errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]
 

@@ -14,19 +14,20 @@ from datetime import UTC, timedelta
 from functools import partial
 from typing import cast
 
-from .._consumer.deliveries import Queues
-from .._consumer.requests import ClaimRequest
-from .._driver.claim import ClaimedRow
-from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure
-from .._jobs.outcomes import Status
-from .._queue import Queue, parts_of
-from .._runs.held_job import HeldJob
-from .._schedules.declared import DeclaredSchedules
-from .._worker.services import Services
-from .._worker.settings import Environment
-from .._worker.worker import Worker, settings_of
-from ..errors import LockTimeout
+from sqlqueue._consumer.deliveries import Queues
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.failure import Failure
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._schedules.declared import DeclaredSchedules
+from sqlqueue._worker.services import Services
+from sqlqueue._worker.settings import Environment
+from sqlqueue._worker.worker import Worker, settings_of
+from sqlqueue.errors import LockTimeout
+
 from ._deaths import WorkerDied, dies_now
 from ._host import KitHost
 from ._records import Arguments, JobRun, arguments_of, result_of

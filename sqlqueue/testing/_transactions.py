@@ -14,14 +14,14 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
-from .._database import database_of
-from .._database.connections.sessions import check_async, is_sharded, sync_session
-from .._database.dialects.sqlite import TEST_SAVEPOINTS
-from .._database.queue_database import KeyStore, QueueDatabase
-from .._database.shards import find_shard, shard_at
-from .._execution.greenlets import await_only, can_await, greenlet_spawn
-from .._jobs.session_types import AnySession
-from .._queue import Queue, parts_of
+from sqlqueue._database import database_of
+from sqlqueue._database.connections.sessions import check_async, is_sharded, sync_session
+from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
+from sqlqueue._database.queue_database import KeyStore, QueueDatabase
+from sqlqueue._database.shards import find_shard, shard_at
+from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
+from sqlqueue._jobs.session_types import AnySession
+from sqlqueue._queue import Queue, parts_of
 
 __all__ = ["Target", "TargetDatabase", "call_async", "database_on", "shards_on"]
 

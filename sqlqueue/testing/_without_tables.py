@@ -13,16 +13,17 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import NoReturn
 
-from .._arguments.serialization import from_json
-from .._consumer.settlements import Results
-from .._jobs.delivery import Delivery
-from .._jobs.job import BoundJob, Pushed
-from .._jobs.outcomes import Status
-from .._jobs.own_headers import take_own_headers
-from .._jobs.workflows import Workflow
-from .._queue import Queue, parts_of
-from .._runs.held_job import HeldJob
-from ..errors import NotConfigured
+from sqlqueue._arguments.serialization import from_json
+from sqlqueue._consumer.settlements import Results
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.job import BoundJob, Pushed
+from sqlqueue._jobs.outcomes import Status
+from sqlqueue._jobs.own_headers import take_own_headers
+from sqlqueue._jobs.workflows import Workflow
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue.errors import NotConfigured
+
 from ._commits import Commits
 from ._fake import IDS, follow_unwritten
 from ._records import JobRun

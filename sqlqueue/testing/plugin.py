@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .._queue import Queue
+    from sqlqueue._queue import Queue
+
     from . import Clock, InlineRuns, Pushes
 
 __all__ = ["pushed", "ran_inline", "sqlqueue_clock", "sqlqueue_queue"]

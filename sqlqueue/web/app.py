@@ -26,13 +26,14 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from .._admin.job_filter import MAX_ID
-from .._admin.report_cache import Cache
-from .._database.connections.reporting import OutOfTime
-from .._queue import Queue
-from .._telemetry.logs import log, logged_shard
-from .._version import __version__
-from ..errors import OptionError, SqlQueueError
+from sqlqueue._admin.job_filter import MAX_ID
+from sqlqueue._admin.report_cache import Cache
+from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue._queue import Queue
+from sqlqueue._telemetry.logs import log, logged_shard
+from sqlqueue._version import __version__
+from sqlqueue.errors import OptionError, SqlQueueError
+
 from . import pages
 from .bulk import ACTIONS, change_many
 from .changes import CHANGES, FORMS, Change

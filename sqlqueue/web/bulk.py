@@ -18,19 +18,20 @@ from typing import TypeAlias
 
 from sqlalchemy.exc import SQLAlchemyError
 
-from .._admin.cutoffs import failure_cutoff, last_queued_id
-from .._admin.failed_jobs import FailedJobs
-from .._admin.failed_queries import cancelled_among
-from .._admin.job_filter import MAX_ID, JobFilter
-from .._admin.retry_reports import RetryReport
-from .._database import in_groups
-from .._database.connections.reporting import OutOfTime
-from .._jobs.failure import Reason
-from .._jobs.parsing import parse_timestamp
-from .._jobs.steps import Kind
-from .._queue import Queue
-from .._telemetry.logs import log
-from ..errors import LockTimeout, OptionError, SqlQueueError
+from sqlqueue._admin.cutoffs import failure_cutoff, last_queued_id
+from sqlqueue._admin.failed_jobs import FailedJobs
+from sqlqueue._admin.failed_queries import cancelled_among
+from sqlqueue._admin.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.retry_reports import RetryReport
+from sqlqueue._database import in_groups
+from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.parsing import parse_timestamp
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._queue import Queue
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import LockTimeout, OptionError, SqlQueueError
+
 from .format import describe_error, plural, with_notes
 from .view import FILTER_FIELDS, Rendering, View
 

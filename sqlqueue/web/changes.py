@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
-from .._queue import Queue
+from sqlqueue._queue import Queue
+
 from .retry_page import retry_with_changes
 from .schedules import SCHEDULE_CHANGES
 from .view import Rendering, View

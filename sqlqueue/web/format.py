@@ -12,7 +12,7 @@ from functools import partial
 
 from markupsafe import Markup
 
-from .._admin.display import (
+from sqlqueue._admin.display import (
     can_run_now,
     format_age,
     format_arguments,
@@ -24,8 +24,8 @@ from .._admin.display import (
     timestamp_of,
     waits_for_ever,
 )
-from .._database.connections.reporting import OutOfTime
-from ..errors import SqlQueueError
+from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue.errors import SqlQueueError
 
 __all__ = ["FILTERS", "describe_error", "plural", "with_notes"]
 

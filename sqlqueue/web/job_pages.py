@@ -10,16 +10,17 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._admin.display import can_run_now, timeline
-from .._admin.failed_queries import group_failed
-from .._admin.job_filter import MAX_ID, JobFilter
-from .._admin.records import JobRecord, select_records
-from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
-from .._admin.stored_errors import describe_replay, find_stored_errors
-from .._database.schema import Tables
-from .._jobs.failure import Reason
-from .._jobs.parsing import parse_timestamp
-from .._steps.descendants import queued_descendants
+from sqlqueue._admin.display import can_run_now, timeline
+from sqlqueue._admin.failed_queries import group_failed
+from sqlqueue._admin.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.records import JobRecord, select_records
+from sqlqueue._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
+from sqlqueue._admin.stored_errors import describe_replay, find_stored_errors
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.failure import Reason
+from sqlqueue._jobs.parsing import parse_timestamp
+from sqlqueue._steps.descendants import queued_descendants
+
 from .retry_page import has_fields
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 

@@ -11,17 +11,18 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._admin.batch_queries import list_batches
-from .._admin.failed_queries import count_failed, group_failed
-from .._admin.fair_keys import largest_backlogs
-from .._admin.job_filter import MAX_ID
-from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
-from .._admin.step_queries import untaken_signals
-from .._admin.workers import WorkerInfo
-from .._database import database_of
-from .._database.schema import Tables
-from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
-from .._steps.children import BATCH_PREFIX, parent_of
+from sqlqueue._admin.batch_queries import list_batches
+from sqlqueue._admin.failed_queries import count_failed, group_failed
+from sqlqueue._admin.fair_keys import largest_backlogs
+from sqlqueue._admin.job_filter import MAX_ID
+from sqlqueue._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
+from sqlqueue._admin.step_queries import untaken_signals
+from sqlqueue._admin.workers import WorkerInfo
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables
+from sqlqueue._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
+from sqlqueue._steps.children import BATCH_PREFIX, parent_of
+
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
 from .retry_page import retry_page

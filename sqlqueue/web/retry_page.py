@@ -9,17 +9,18 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from .._admin.changed_retries import RetryChanges
-from .._admin.records import JobRecord
-from .._admin.rewind_lines import describe_rewind
-from .._admin.typed_arguments import TypedText, takes_anything
-from .._arguments.encryption import PLACEHOLDERS
-from .._arguments.serialization import REST
-from .._jobs.parsing import parse_timestamp
-from .._jobs.registry import Registry
-from .._jobs.signature import Signature
-from .._jobs.tasks import TaskSignature
-from ..errors import SqlQueueError
+from sqlqueue._admin.changed_retries import RetryChanges
+from sqlqueue._admin.records import JobRecord
+from sqlqueue._admin.rewind_lines import describe_rewind
+from sqlqueue._admin.typed_arguments import TypedText, takes_anything
+from sqlqueue._arguments.encryption import PLACEHOLDERS
+from sqlqueue._arguments.serialization import REST
+from sqlqueue._jobs.parsing import parse_timestamp
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._jobs.tasks import TaskSignature
+from sqlqueue.errors import SqlQueueError
+
 from .format import with_notes
 from .view import NotFound, Rendering, View
 

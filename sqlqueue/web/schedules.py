@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .._queue import Queue
+from sqlqueue._queue import Queue
+
 from .view import PAGE_SIZE, Rendering, View
 
 __all__ = ["SCHEDULE_CHANGES", "schedules_page"]

@@ -9,16 +9,16 @@ from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
-from .._admin.job_filter import MAX_ID, JobFilter
-from .._admin.report_cache import Cache, unless_out_of_time
-from .._admin.search import Search
-from .._admin.search_terms import check_search_text, parse_search
-from .._database.connections.reporting import reporting
-from .._database.schema import Tables
-from .._jobs.options import Key
-from .._jobs.parsing import parse_timestamp
-from .._queue import Queue, QueueParts, parts_of
-from ..errors import OptionError
+from sqlqueue._admin.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.report_cache import Cache, unless_out_of_time
+from sqlqueue._admin.search import Search
+from sqlqueue._admin.search_terms import check_search_text, parse_search
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.options import Key
+from sqlqueue._jobs.parsing import parse_timestamp
+from sqlqueue._queue import Queue, QueueParts, parts_of
+from sqlqueue.errors import OptionError
 
 __all__ = ["FILTER_FIELDS", "PAGE_SIZE", "NotFound", "Page", "Rendering", "View", "parse_integer"]
 

@@ -6,11 +6,12 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from .._admin.controls import lock_open_waits
-from .._admin.display import why_not_run
-from .._jobs.steps import Kind
-from .._jobs.typed_values import parse_value
-from .._steps.signals import lock_row, mailbox_key
+from sqlqueue._admin.controls import lock_open_waits
+from sqlqueue._admin.display import why_not_run
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._jobs.typed_values import parse_value
+from sqlqueue._steps.signals import lock_row, mailbox_key
+
 from .view import View
 
 __all__ = ["run_job", "send_value"]

@@ -18,16 +18,17 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database import by_ready_index, database_of, now
-from ..._database.schema import EARLIEST, Query, Tables, built_once, in_utc
-from ..._driver.claim import ClaimedRow
-from ..._driver.claim_filter import ClaimFilter, key_range
-from ..._driver.states import outside_grace
-from ..._jobs.stored_keys import fair_prefix
-from ..budget import FULL_SCAN, REGULAR, Budget
-from ..lanes import Lane
-from ..requests import KeyLoad
-from ..screening import Screening
+from sqlqueue._consumer.budget import FULL_SCAN, REGULAR, Budget
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._consumer.requests import KeyLoad
+from sqlqueue._consumer.screening import Screening
+from sqlqueue._database import by_ready_index, database_of, now
+from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once, in_utc
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._driver.claim_filter import ClaimFilter, key_range
+from sqlqueue._driver.states import outside_grace
+from sqlqueue._jobs.stored_keys import fair_prefix
+
 from .known_lanes import LATE_COMMIT
 from .shares import Contender, QueueShares, share_out
 from .steps import SearchStep, SearchSteps

@@ -14,15 +14,16 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from ..._database import database_of
-from ..._database.queue_database import QueueDatabase
-from ..._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
-from ..._unique.freeing import LOCKED_KEY_PAUSE
-from ..admitting import Admitted
-from ..budget import CHEAP_SEARCH, FULL_SCAN, Budget
-from ..lanes import Lane, find_lanes
-from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest
-from ..screening import Screening
+from sqlqueue._consumer.admitting import Admitted
+from sqlqueue._consumer.budget import CHEAP_SEARCH, FULL_SCAN, Budget
+from sqlqueue._consumer.lanes import Lane, find_lanes
+from sqlqueue._consumer.requests import MAX_ROWS_PER_STATEMENT, ClaimRequest
+from sqlqueue._consumer.screening import Screening
+from sqlqueue._database import database_of
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
+from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE
+
 from .fairness import Fairness
 from .known_lanes import MAX_PROBED, KnownLanes
 from .probes import probe_lanes

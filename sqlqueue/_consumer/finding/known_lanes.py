@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from ..._database.schema import in_utc
-from ..lanes import Lane
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._database.schema import in_utc
 
 __all__ = ["LATE_COMMIT", "MAX_PROBED", "KnownLanes"]
 

@@ -12,11 +12,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database import after, by_ready_index, now
-from ..._database.expressions import microseconds
-from ..._database.schema import Instant, Query, Tables, built_once, in_utc
-from ..._driver.claim import MIN_LEASE
-from ..lanes import Lane
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._database import after, by_ready_index, now
+from sqlqueue._database.expressions import microseconds
+from sqlqueue._database.schema import Instant, Query, Tables, built_once, in_utc
+from sqlqueue._driver.claim import MIN_LEASE
 
 __all__ = ["probe_lanes"]
 

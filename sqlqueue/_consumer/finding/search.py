@@ -14,13 +14,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._driver.claim import ClaimedRow
-from ..._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
-from ..budget import CHEAP_CLAIM, Budget
-from ..chunking import fill_filters
-from ..lanes import Lane
-from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
-from ..screening import Candidate, Screening
+from sqlqueue._consumer.budget import CHEAP_CLAIM, Budget
+from sqlqueue._consumer.chunking import fill_filters
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._consumer.requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
+from sqlqueue._consumer.screening import Candidate, Screening
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
+
 from .fairness import Fairness
 from .known_lanes import KnownLanes
 from .shares import share_out

@@ -8,9 +8,9 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
-from ..._driver.claim import ClaimedRow
-from ..._driver.claim_filter import ClaimFilter
-from ..lanes import Lane
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._driver.claim import ClaimedRow
+from sqlqueue._driver.claim_filter import ClaimFilter
 
 __all__ = ["SearchStep", "SearchSteps"]
 

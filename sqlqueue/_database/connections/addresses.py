@@ -9,7 +9,7 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
-from ..dialects.urls import has_server
+from sqlqueue._database.dialects.urls import has_server
 
 __all__ = ["Likeness", "is_same_address", "is_same_database", "likeness"]
 

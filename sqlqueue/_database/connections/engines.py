@@ -16,17 +16,18 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import AssertionPool, SingletonThreadPool, StaticPool
 
-from ..._jobs.extras import install_command
-from ..._patches.keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
-from ..._patches.listeners import protect_errors
-from ..._patches.pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
-from ...errors import NotConfigured
-from ..dialects.base import Database
-from ..dialects.failover import follow_failovers
-from ..dialects.postgresql import prepare_nothing_behind_a_pooler
-from ..dialects.urls import consumer_url, database_of, has_server
-from ..errors import ErrorKind, kind_of, note_failed_connect
-from ..sockets import enable_keepalive
+from sqlqueue._database.dialects.base import Database
+from sqlqueue._database.dialects.failover import follow_failovers
+from sqlqueue._database.dialects.postgresql import prepare_nothing_behind_a_pooler
+from sqlqueue._database.dialects.urls import consumer_url, database_of, has_server
+from sqlqueue._database.errors import ErrorKind, kind_of, note_failed_connect
+from sqlqueue._database.sockets import enable_keepalive
+from sqlqueue._jobs.extras import install_command
+from sqlqueue._patches.keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
+from sqlqueue._patches.listeners import protect_errors
+from sqlqueue._patches.pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
+from sqlqueue.errors import NotConfigured
+
 from .connecting import connect_like, connect_to_url, copy_pool_with_timeout
 from .forks import FilePool
 

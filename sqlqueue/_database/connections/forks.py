@@ -18,9 +18,9 @@ from typing import Any, ClassVar
 from sqlalchemy.engine import Engine
 from sqlalchemy.pool import Pool, PoolProxiedConnection, QueuePool
 
-from ..._patches.pools import CountingPool, ShrinkingPool
-from ...errors import UnusableDatabase
-from ..dialects.urls import has_server
+from sqlqueue._database.dialects.urls import has_server
+from sqlqueue._patches.pools import CountingPool, ShrinkingPool
+from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["FilePool", "OwnEngine"]
 

@@ -12,7 +12,8 @@ from typing import TypeVar
 
 import sqlalchemy as sa
 
-from .. import DATABASE_ERRORS, database_of
+from sqlqueue._database import DATABASE_ERRORS, database_of
+
 from .async_engines import pool_capacity
 
 __all__ = ["has_old_snapshot", "read_fresh"]

@@ -12,8 +12,9 @@ from typing import TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from ..dialects.urls import database_of
-from ..errors import ErrorKind, kind_of
+from sqlqueue._database.dialects.urls import database_of
+from sqlqueue._database.errors import ErrorKind, kind_of
+
 from .silence import REPORT_DEADLINE, own_wait
 from .transactions import Run
 

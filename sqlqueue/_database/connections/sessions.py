@@ -14,11 +14,12 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
-from ..._jobs.wording import type_name
-from ..._patches.sessions import choosing_shard, simulating_flush
-from ...errors import NotTransactional
-from .. import database_of
-from ..schema import Tables, built_once
+from sqlqueue._database import database_of
+from sqlqueue._database.schema import Tables, built_once
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._patches.sessions import choosing_shard, simulating_flush
+from sqlqueue.errors import NotTransactional
+
 from . import zope
 
 __all__ = [

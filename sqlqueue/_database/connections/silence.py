@@ -21,12 +21,12 @@ from typing import Any, Protocol
 
 import sqlalchemy as sa
 
-from ..._patches.pools import outside_the_pool
-from ..._telemetry.logs import log
-from ..._telemetry.tracing import untraced
-from ..dialects.server_sessions import Activity, ServerSession, activity_of, end_session
-from ..errors import first_line, is_temporary
-from ..sockets import bytes_moved, retransmissions, shut_down
+from sqlqueue._database.dialects.server_sessions import Activity, ServerSession, activity_of, end_session
+from sqlqueue._database.errors import first_line, is_temporary
+from sqlqueue._database.sockets import bytes_moved, retransmissions, shut_down
+from sqlqueue._patches.pools import outside_the_pool
+from sqlqueue._telemetry.logs import log
+from sqlqueue._telemetry.tracing import untraced
 
 __all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "Pooled", "SilenceWatch", "own_wait"]
 

@@ -15,11 +15,12 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
-from ..._patches.keeping import KeepingPool
-from ..._patches.pools import ShrinkingPool
-from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
-from ..dialects.urls import database_of, has_server
-from ..errors import is_prepared_statement_error
+from sqlqueue._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
+from sqlqueue._database.dialects.urls import database_of, has_server
+from sqlqueue._database.errors import is_prepared_statement_error
+from sqlqueue._patches.keeping import KeepingPool
+from sqlqueue._patches.pools import ShrinkingPool
+
 from .forks import OwnEngine
 from .quota import within_quota
 from .silence import SESSION, PendingIO, SilenceWatch

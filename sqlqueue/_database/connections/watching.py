@@ -19,18 +19,19 @@ from sqlalchemy import event
 from sqlalchemy.pool import ConnectionPoolEntry
 from sqlalchemy.util import greenlet_spawn
 
-from ..._jobs.context import current_run
-from ..._patches.checkouts import wrap_checkouts
-from ..._patches.dialects import EXECUTING, QUICK, wrap_network_calls
-from ..._patches.listeners import listen_first
-from ..._patches.pools import ShrinkingPool, copies_of
-from ..._telemetry.logs import log
-from ...errors import JobTimeout
-from ..dialects.poolers import POOLED
-from ..dialects.server_sessions import mark_session
-from ..dialects.urls import database_of, has_server
-from ..errors import first_line
-from ..sockets import SILENCE, enable_keepalive
+from sqlqueue._database.dialects.poolers import POOLED
+from sqlqueue._database.dialects.server_sessions import mark_session
+from sqlqueue._database.dialects.urls import database_of, has_server
+from sqlqueue._database.errors import first_line
+from sqlqueue._database.sockets import SILENCE, enable_keepalive
+from sqlqueue._jobs.context import current_run
+from sqlqueue._patches.checkouts import wrap_checkouts
+from sqlqueue._patches.dialects import EXECUTING, QUICK, wrap_network_calls
+from sqlqueue._patches.listeners import listen_first
+from sqlqueue._patches.pools import ShrinkingPool, copies_of
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import JobTimeout
+
 from .awaiting import await_only
 from .silence import DEADLINE, REPORT_DEADLINE, SESSION, PendingIO, SilenceWatch, own_wait
 

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, ref
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from ...errors import NotTransactional
+from sqlqueue.errors import NotTransactional
 
 __all__ = ["is_loaded", "mark_changed", "refuse_managed", "remember", "roll_back"]
 

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 
 import sqlalchemy as sa
 
-from ..schema import Tables
+from sqlqueue._database.schema import Tables
+
 from .base import table_name
 
 __all__ = ["find_exposed_tables", "find_hidden_tables"]

@@ -18,10 +18,11 @@ from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
-from ..._jobs.news import News
-from ...errors import NotTransactional
-from ..expressions import json_rows, on_conflict, rows_as_json
-from ..schema import Query, Tables, built_for
+from sqlqueue._database.expressions import json_rows, on_conflict, rows_as_json
+from sqlqueue._database.schema import Query, Tables, built_for
+from sqlqueue._jobs.news import News
+from sqlqueue.errors import NotTransactional
+
 from .failover import follow_failovers
 
 __all__ = [

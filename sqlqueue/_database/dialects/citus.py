@@ -6,8 +6,9 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from ...migrations._citus import NAME, find_layout, has_citus
-from ..schema import Tables
+from sqlqueue._database.schema import Tables
+from sqlqueue.migrations._citus import NAME, find_layout, has_citus
+
 from .base import table_name
 
 __all__ = ["find_managed_tables", "find_missing_identity", "find_unsafe_commits"]

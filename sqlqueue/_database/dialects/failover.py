@@ -11,8 +11,8 @@ from weakref import WeakSet
 
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
-from ..._patches.listeners import listen_once
-from ..errors import is_failover, note_failed_connect
+from sqlqueue._database.errors import is_failover, note_failed_connect
+from sqlqueue._patches.listeners import listen_once
 
 __all__ = ["failover_during", "follow_failovers"]
 

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 import sqlalchemy as sa
 
-from ..schema import Tables
+from sqlqueue._database.schema import Tables
+
 from .base import table_name
 
 __all__ = ["find_bloated_indexes"]

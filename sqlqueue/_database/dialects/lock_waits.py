@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from ..errors import is_temporary
+from sqlqueue._database.errors import is_temporary
+
 from .process_list import list_sessions
 
 __all__ = ["LockWaits", "lock_waits"]

@@ -22,13 +22,14 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
-from ..._patches.dialects import skip_commits_in_autocommit
-from ..._patches.listeners import listen_once
-from ...errors import UnusableDatabase
-from ..errors import ErrorKind, kind_of
-from ..expressions import JsonRows, after, before, now, render_as
-from ..schema import INNODB, Query, Tables, built_for
-from ..sockets import SILENCE, enable_keepalive
+from sqlqueue._database.errors import ErrorKind, kind_of
+from sqlqueue._database.expressions import JsonRows, after, before, now, render_as
+from sqlqueue._database.schema import INNODB, Query, Tables, built_for
+from sqlqueue._database.sockets import SILENCE, enable_keepalive
+from sqlqueue._patches.dialects import skip_commits_in_autocommit
+from sqlqueue._patches.listeners import listen_once
+from sqlqueue.errors import UnusableDatabase
+
 from .base import (
     AUTOCOMMIT,
     CONNECT_TIMEOUT,

@@ -22,10 +22,11 @@ import sqlalchemy as sa
 from sqlalchemy.dialects.postgresql import aggregate_order_by
 from sqlalchemy.engine import Engine
 
-from ..._jobs.news import News
-from ..expressions import after, now
-from ..heartbeats import OVERDUE
-from ..schema import Tables
+from sqlqueue._database.expressions import after, now
+from sqlqueue._database.heartbeats import OVERDUE
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.news import News
+
 from .base import ListenerLost, Subscriber
 
 __all__ = [

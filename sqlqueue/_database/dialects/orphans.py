@@ -13,7 +13,7 @@ import hashlib
 
 import sqlalchemy as sa
 
-from .. import database_of
+from sqlqueue._database import database_of
 
 __all__ = ["NOT_SUPPORTED", "end_marked", "kill", "mark", "unmark"]
 

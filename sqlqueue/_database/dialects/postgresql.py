@@ -21,12 +21,13 @@ from sqlalchemy.engine.base import TwoPhaseTransaction
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
-from ...migrations._create_all import POSTGRESQL_STORAGE
-from ...migrations.v3 import LANES
-from ..expressions import JsonRows, after, before, now, now_read, render_as
-from ..schema import EARLIEST, LATEST, Query, Readable, Tables
-from ..sockets import SILENCE, enable_keepalive
-from ..versions import has_v3, serves_older_releases
+from sqlqueue._database.expressions import JsonRows, after, before, now, now_read, render_as
+from sqlqueue._database.schema import EARLIEST, LATEST, Query, Readable, Tables
+from sqlqueue._database.sockets import SILENCE, enable_keepalive
+from sqlqueue._database.versions import has_v3, serves_older_releases
+from sqlqueue.migrations._create_all import POSTGRESQL_STORAGE
+from sqlqueue.migrations.v3 import LANES
+
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,

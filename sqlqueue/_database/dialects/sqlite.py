@@ -20,10 +20,11 @@ from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 from sqlalchemy.ext.compiler import compiles
 
-from ..._jobs.news import News
-from ...errors import NotTransactional
-from ..expressions import JsonRows, after, before, json_rows, now, render_as
-from ..schema import Query, Tables
+from sqlqueue._database.expressions import JsonRows, after, before, json_rows, now, render_as
+from sqlqueue._database.schema import Query, Tables
+from sqlqueue._jobs.news import News
+from sqlqueue.errors import NotTransactional
+
 from .base import (
     AUTOCOMMIT,
     LOCK_WAIT,

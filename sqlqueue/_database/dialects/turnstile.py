@@ -17,7 +17,8 @@ from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
-from .. import database_of
+from sqlqueue._database import database_of
+
 from .base import driver_connection, text
 from .mysql import NOWAIT, try_lock
 from .orphans import NOT_SUPPORTED

@@ -13,8 +13,9 @@ from urllib.parse import quote
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine, make_url
 
-from ...errors import NotConfigured, OptionError
-from ..schema import INNODB
+from sqlqueue._database.schema import INNODB
+from sqlqueue.errors import NotConfigured, OptionError
+
 from .base import Database, Untranslatable
 from .libpq_arguments import OF_OTHER_CLIENTS
 from .mysql import MySQL

@@ -20,10 +20,11 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
-from ..._jobs.outcomes import Suspension
-from ..._runs.halting import Halted
-from ..._runs.handler_run import HandlerRun
-from ..._telemetry.logs import JobWarnings, log
+from sqlqueue._jobs.outcomes import Suspension
+from sqlqueue._runs.halting import Halted
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._telemetry.logs import JobWarnings, log
+
 from .flights import Flights
 from .suspending import suspend
 from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_of

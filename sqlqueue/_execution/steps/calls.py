@@ -10,25 +10,26 @@ from typing import Any, NoReturn
 
 import sqlalchemy as sa
 
-from ..._database.connections import zope
-from ..._database.queue_database import QueueDatabase
-from ..._jobs.faults import blame
-from ..._jobs.findings import EXCUSED
-from ..._jobs.middleware import raise_outcome
-from ..._jobs.outcomes import Release, Retry, cause_of
-from ..._jobs.registry import Registry
-from ..._jobs.steps import StepFunction, current_step
-from ..._producer.run_sessions import sessions_of
-from ..._runs.collaborators import BlockingCaller
-from ..._runs.halting import Halted, fail_job, halt
-from ..._runs.handler_run import HandlerRun
-from ..._steps.records import FAILED, SECRET, WAITING, Step
-from ..._telemetry import tracing
-from ...errors import JobTimeout, NotTransactional, StaleDelivery
-from ..greenlets import await_only, can_await, greenlet_spawn
-from ..handler_sessions import HandlerSession
-from ..run_writes import halt_as_stale
-from ..transactional import run_step_in_session
+from sqlqueue._database.connections import zope
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
+from sqlqueue._execution.handler_sessions import HandlerSession
+from sqlqueue._execution.run_writes import halt_as_stale
+from sqlqueue._execution.transactional import run_step_in_session
+from sqlqueue._jobs.faults import blame
+from sqlqueue._jobs.findings import EXCUSED
+from sqlqueue._jobs.middleware import raise_outcome
+from sqlqueue._jobs.outcomes import Release, Retry, cause_of
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.steps import StepFunction, current_step
+from sqlqueue._producer.run_sessions import sessions_of
+from sqlqueue._runs.collaborators import BlockingCaller
+from sqlqueue._runs.halting import Halted, fail_job, halt
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.records import FAILED, SECRET, WAITING, Step
+from sqlqueue._telemetry import tracing
+from sqlqueue.errors import JobTimeout, NotTransactional, StaleDelivery
+
 from .checksums import Inputs, checksum_of_function
 from .drift import warn, warn_of_drift
 from .errors import StepErrors

@@ -8,11 +8,11 @@ import re
 from collections.abc import Collection
 from itertools import islice
 
-from ..._arguments.serialization import HIDDEN
-from ..._jobs.steps import Kind
-from ..._runs.handler_run import HandlerRun
-from ..._steps.records import WAITING, Step
-from ..._telemetry.logs import log
+from sqlqueue._arguments.serialization import HIDDEN
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.records import WAITING, Step
+from sqlqueue._telemetry.logs import log
 
 __all__ = ["warn", "warn_of_drift", "warn_of_leftovers"]
 

@@ -10,11 +10,12 @@ import shlex
 from collections.abc import Callable
 from contextlib import suppress
 
-from ..._jobs.failure import chain
-from ..._jobs.outcomes import Discard, Fail
-from ..._runs.halting import halt
-from ..._runs.handler_run import HandlerRun
-from ...errors import StepError
+from sqlqueue._jobs.failure import chain
+from sqlqueue._jobs.outcomes import Discard, Fail
+from sqlqueue._runs.halting import halt
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue.errors import StepError
+
 from .drift import warn
 
 __all__ = ["StepErrors"]

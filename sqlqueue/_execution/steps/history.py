@@ -15,19 +15,21 @@ from typing import NoReturn, TypeVar
 
 import sqlalchemy as sa
 
-from ..._database import DATABASE_ERRORS, database_of, is_temporary
-from ..._database.errors import is_busy_database
-from ..._database.schema import Tables
-from ..._database.versions import require_v4
-from ..._driver.own_row import lock_delivery
-from ..._jobs.backoff import MAX_DURATION
-from ..._jobs.outcomes import Fail, NotStarted
-from ..._jobs.own_headers import STEPS
-from ..._jobs.steps import Kind
-from ..._runs.halting import fail_job, halt
-from ..._runs.handler_run import HandlerRun
-from ..._steps.finishing import FinishedStep, insert_finished_step
-from ..._steps.records import (
+from sqlqueue._database import DATABASE_ERRORS, database_of, is_temporary
+from sqlqueue._database.errors import is_busy_database
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.versions import require_v4
+from sqlqueue._driver.own_row import lock_delivery
+from sqlqueue._execution.patience import Patience
+from sqlqueue._execution.run_writes import halt_as_stale, update_own_row, write_when_connected
+from sqlqueue._jobs.backoff import MAX_DURATION
+from sqlqueue._jobs.outcomes import Fail, NotStarted
+from sqlqueue._jobs.own_headers import STEPS
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._runs.halting import fail_job, halt
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.finishing import FinishedStep, insert_finished_step
+from sqlqueue._steps.records import (
     DONE,
     RETURNED,
     WAITING,
@@ -40,10 +42,9 @@ from ..._steps.records import (
     replace_step,
     set_start,
 )
-from ..._steps.signals import KeyIsLocked
-from ...errors import StaleDelivery, StepError
-from ..patience import Patience
-from ..run_writes import halt_as_stale, update_own_row, write_when_connected
+from sqlqueue._steps.signals import KeyIsLocked
+from sqlqueue.errors import StaleDelivery, StepError
+
 from .recorder import Recorded, recorder_of
 
 __all__ = ["Operation", "StepFailed", "StepHistory"]

@@ -11,22 +11,23 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database.schema import Tables
-from ..._jobs.delivery import Lineage
-from ..._jobs.job import BoundJob
-from ..._jobs.outcomes import Suspension
-from ..._jobs.own_headers import CHILD
-from ..._jobs.registry import Registry
-from ..._jobs.steps import Kind
-from ..._jobs.stored_keys import stored_order
-from ..._jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
-from ..._producer.pusher import Pusher
-from ..._runs.halting import fail_job
-from ..._runs.handler_run import HandlerRun
-from ..._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
-from ..._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
-from ..._workflows.batches import mark_stopped
-from ...errors import JoinFailed, JoinTimeout, OptionError
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.delivery import Lineage
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._jobs.outcomes import Suspension
+from sqlqueue._jobs.own_headers import CHILD
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._jobs.stored_keys import stored_order
+from sqlqueue._jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._runs.halting import fail_job
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
+from sqlqueue._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
+from sqlqueue._workflows.batches import mark_stopped
+from sqlqueue.errors import JoinFailed, JoinTimeout, OptionError
+
 from .checksums import checksum_of_children
 from .drift import warn_of_drift
 from .errors import StepErrors

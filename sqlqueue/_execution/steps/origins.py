@@ -10,9 +10,9 @@ from contextlib import suppress
 from itertools import groupby
 from types import TracebackType
 
-from ..._jobs.failure import chain
-from ..._jobs.outcomes import cause_of
-from ..._jobs.steps import Kind
+from sqlqueue._jobs.failure import chain
+from sqlqueue._jobs.outcomes import cause_of
+from sqlqueue._jobs.steps import Kind
 
 __all__ = ["ErrorOrigins"]
 

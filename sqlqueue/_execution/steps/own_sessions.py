@@ -19,14 +19,14 @@ from weakref import WeakKeyDictionary, WeakSet
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from ..._database import database_of
-from ..._database.connections.addresses import is_same_database
-from ..._database.connections.session_watch import session_watcher
-from ..._database.connections.sessions import sync_session
-from ..._database.dialects.base import commits_each_statement
-from ..._jobs.steps import StepFunction, current_step
-from ..._patches.listeners import listen_once
-from ..._patches.sessions import report_connections
+from sqlqueue._database import database_of
+from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._database.dialects.base import commits_each_statement
+from sqlqueue._jobs.steps import StepFunction, current_step
+from sqlqueue._patches.listeners import listen_once
+from sqlqueue._patches.sessions import report_connections
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 

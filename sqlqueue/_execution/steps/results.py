@@ -10,13 +10,14 @@ from dataclasses import is_dataclass
 from enum import IntEnum, StrEnum
 from typing import Any, NoReturn
 
-from ..._arguments.codec_choice import is_untyped
-from ..._arguments.models import write_with_models
-from ..._arguments.serialization import read_value
-from ..._finished.recording import MAX_RESULT_BYTES, encode_result
-from ..._jobs.signature import Signature
-from ..._steps.records import DONE, UNTYPED, Step
-from ...errors import RegistrationError, SqlQueueError
+from sqlqueue._arguments.codec_choice import is_untyped
+from sqlqueue._arguments.models import write_with_models
+from sqlqueue._arguments.serialization import read_value
+from sqlqueue._finished.recording import MAX_RESULT_BYTES, encode_result
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._steps.records import DONE, UNTYPED, Step
+from sqlqueue.errors import RegistrationError, SqlQueueError
+
 from .errors import StepErrors
 from .history import StepHistory
 

@@ -10,11 +10,12 @@ from __future__ import annotations
 import json
 from datetime import timedelta
 
-from ..._jobs.outcomes import Suspension, cause_of
-from ..._jobs.steps import Kind, RetryPolicy
-from ..._runs.handler_run import HandlerRun
-from ..._steps.records import DONE, FAILED, WAITING, Step
-from ..._telemetry.logs import log
+from sqlqueue._jobs.outcomes import Suspension, cause_of
+from sqlqueue._jobs.steps import Kind, RetryPolicy
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.records import DONE, FAILED, WAITING, Step
+from sqlqueue._telemetry.logs import log
+
 from .history import StepHistory
 from .stored_errors import store_error
 from .suspending import StillWaiting

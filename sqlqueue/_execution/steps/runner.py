@@ -14,16 +14,17 @@ from functools import partial
 from types import MethodType
 from typing import Any
 
-from ..._database.queue_database import QueueDatabase
-from ..._jobs.outcomes import Discard, Release, Suspended
-from ..._jobs.registry import Registry
-from ..._jobs.steps import Kind, StepFunction, WaitRequest, current_step
-from ..._producer.pusher import Pusher
-from ..._runs.halting import Halted, fail_job, halt
-from ..._runs.handler_run import HandlerRun
-from ..._steps.records import FAILED, Step
-from ..._steps.signals import USE_A_MAILBOX
-from ...errors import JobTimeout, StepError
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._jobs.outcomes import Discard, Release, Suspended
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.steps import Kind, StepFunction, WaitRequest, current_step
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._runs.halting import Halted, fail_job, halt
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.records import FAILED, Step
+from sqlqueue._steps.signals import USE_A_MAILBOX
+from sqlqueue.errors import JobTimeout, StepError
+
 from .branches import Branches
 from .calls import StepCalls
 from .drift import warn, warn_of_drift, warn_of_leftovers

@@ -17,10 +17,10 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-from ..._arguments.serialization import Serializer, read_value, write_value
-from ..._jobs.failure import NOT_RECORDED, clean_text, words_of
-from ..._telemetry.logs import log
-from ...errors import ArgumentError
+from sqlqueue._arguments.serialization import Serializer, read_value, write_value
+from sqlqueue._jobs.failure import NOT_RECORDED, clean_text, words_of
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import ArgumentError
 
 __all__ = ["restore_error", "store_error"]
 

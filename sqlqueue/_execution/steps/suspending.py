@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import NoReturn
 
-from ..._arguments.serialization import to_json
-from ..._jobs.outcomes import Suspended, Suspension
-from ..._jobs.steps import Kind
-from ..._runs.halting import halt
-from ..._runs.handler_run import HandlerRun
+from sqlqueue._arguments.serialization import to_json
+from sqlqueue._jobs.outcomes import Suspended, Suspension
+from sqlqueue._jobs.steps import Kind
+from sqlqueue._runs.halting import halt
+from sqlqueue._runs.handler_run import HandlerRun
 
 __all__ = ["StillWaiting", "suspend"]
 

@@ -13,9 +13,9 @@ from contextvars import Context, ContextVar
 from types import MethodType
 from typing import Any, TypeAlias
 
-from ..._jobs.steps import current_step
-from ..._runs.handler_run import HandlerRun
-from ..timeouts import frames_of_coroutine
+from sqlqueue._execution.timeouts import frames_of_coroutine
+from sqlqueue._jobs.steps import current_step
+from sqlqueue._runs.handler_run import HandlerRun
 
 __all__ = ["Task", "awaited_by", "current_handler", "find_busy", "is_inside_timeout", "is_working", "tasks_of"]
 

@@ -6,11 +6,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..._database.connections.session_watch import session_watcher
-from ..._jobs.steps import StepFunction
-from ..._runs.handler_run import HandlerRun
-from ..._steps.records import Step
-from ..run_writes import halt_if_stopping
+from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._execution.run_writes import halt_if_stopping
+from sqlqueue._jobs.steps import StepFunction
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps.records import Step
+
 from .drift import warn
 from .history import StepHistory
 from .own_sessions import OpenWrite, Owner, OwnSessions

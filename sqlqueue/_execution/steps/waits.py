@@ -11,18 +11,19 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database.schema import Tables
-from ..._jobs.outcomes import Suspension
-from ..._jobs.registry import Registry
-from ..._jobs.steps import Kind, WaitRequest, check_wait_time
-from ..._producer.pusher import Pusher
-from ..._runs.halting import fail_job
-from ..._runs.handler_run import HandlerRun
-from ..._steps import signals
-from ..._steps.mailboxes import take_value
-from ..._steps.records import DONE, TIMED_OUT, WAITING, Step, delete_rows, end_step, insert_step
-from ..._telemetry.logs import log
-from ...errors import JoinFailed, NotConfigured, OptionError, SignalTimeout
+from sqlqueue._database.schema import Tables
+from sqlqueue._jobs.outcomes import Suspension
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.steps import Kind, WaitRequest, check_wait_time
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._runs.halting import fail_job
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._steps import signals
+from sqlqueue._steps.mailboxes import take_value
+from sqlqueue._steps.records import DONE, TIMED_OUT, WAITING, Step, delete_rows, end_step, insert_step
+from sqlqueue._telemetry.logs import log
+from sqlqueue.errors import JoinFailed, NotConfigured, OptionError, SignalTimeout
+
 from .drift import warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory

@@ -12,12 +12,13 @@ from functools import partial
 from multiprocessing.connection import wait
 from queue import SimpleQueue
 
-from ..._telemetry.logs import log
-from ...events import Event
-from ..channel import Channel
-from ..child_process import ChildProcess, describe_exit
-from ..main_thread import MainThread
-from ..settings import Settings
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.main_thread import MainThread
+from sqlqueue._worker.settings import Settings
+from sqlqueue.events import Event
+
 from .log_relay import LogRelay
 from .member import Member
 

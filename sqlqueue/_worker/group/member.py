@@ -8,12 +8,13 @@ import math
 import time
 from collections.abc import Callable
 
-from ..._jobs.wording import duration_text
-from ..._telemetry.logs import log
-from ...events import Event
-from ..child_process import ChildProcess
-from ..policy.shutdown import GRACE
-from ..stacks import summarize
+from sqlqueue._jobs.wording import duration_text
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.child_process import ChildProcess
+from sqlqueue._worker.policy.shutdown import GRACE
+from sqlqueue._worker.stacks import summarize
+from sqlqueue.events import Event
+
 from .messages import Ended, Failed, Heartbeat, Loaded, Log, Logged, LogLine, Shards, Stop
 
 __all__ = ["Member"]

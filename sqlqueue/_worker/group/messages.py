@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ...events import Event
+from sqlqueue.events import Event
 
 __all__ = ["Ended", "Failed", "Heartbeat", "Loaded", "Log", "LogLine", "Logged", "Shards", "Stop"]
 

@@ -8,11 +8,12 @@ import threading
 from collections import deque
 from collections.abc import Iterable
 
-from ..._telemetry.event_bus import Listeners
-from ...events import Event, WorkerStarting
-from ..channel import Channel
-from ..child_process import die_with_subprocesses
-from ..worker import Worker, request_stop
+from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.child_process import die_with_subprocesses
+from sqlqueue._worker.worker import Worker, request_stop
+from sqlqueue.events import Event, WorkerStarting
+
 from .log_relay import emit_lines
 from .messages import Ended, Heartbeat, Loaded, Log, Logged, Stop
 

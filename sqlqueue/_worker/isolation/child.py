@@ -11,20 +11,21 @@ from contextlib import closing
 from dataclasses import replace
 from queue import SimpleQueue
 
-from ..._execution.adapters import await_on
-from ..._execution.event_loop import HandlerLoop
-from ..._execution.loop_pools import use_separate_pools
-from ..._execution.runner import Application, run_delivery, run_delivery_async
-from ..._execution.timeouts import Timeouts
-from ..._jobs.failure import words_of
-from ..._jobs.outcomes import DONE, Outcome
-from ..._jobs.tasks import Process, entering
-from ..._queue import parts_of
-from ..._runs.handler_run import HandlerRun
-from ...errors import RegistrationError
-from ..channel import Channel
-from ..memory import memory_in_use
-from ..signals import in_main_thread
+from sqlqueue._execution.adapters import await_on
+from sqlqueue._execution.event_loop import HandlerLoop
+from sqlqueue._execution.loop_pools import use_separate_pools
+from sqlqueue._execution.runner import Application, run_delivery, run_delivery_async
+from sqlqueue._execution.timeouts import Timeouts
+from sqlqueue._jobs.failure import words_of
+from sqlqueue._jobs.outcomes import DONE, Outcome
+from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._queue import parts_of
+from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.memory import memory_in_use
+from sqlqueue._worker.signals import in_main_thread
+from sqlqueue.errors import RegistrationError
+
 from .exceptions import pack
 from .link import ReportedTimeouts, WorkerLink
 from .loading import QueueLoader

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import FunctionType, TracebackType
 
-from ..._jobs.failure import words_of
-from ..stacks import Frame
+from sqlqueue._jobs.failure import words_of
+from sqlqueue._worker.stacks import Frame
 
 __all__ = ["PackedError", "pack", "traceback_of"]
 

@@ -18,10 +18,11 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
-from ..._queue import Queue
-from ..._telemetry.tracing import flush_before_exit
-from .. import child_process
-from ..channel import Channel
+from sqlqueue._queue import Queue
+from sqlqueue._telemetry.tracing import flush_before_exit
+from sqlqueue._worker import child_process
+from sqlqueue._worker.channel import Channel
+
 from .loading import QueueLoader
 
 __all__ = ["fork_and_run", "serve_requests"]

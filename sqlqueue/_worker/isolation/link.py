@@ -10,13 +10,14 @@ import threading
 import time
 from collections.abc import Callable
 
-from ..._execution.checkpoints import save_checkpoint
-from ..._execution.timeouts import Timeouts, Watch
-from ..._jobs.delivery import Delivery
-from ..._runs.handler_run import HandlerRun, Host, Store
-from ..._runs.held_job import HeldJob
-from ..channel import Channel
-from ..child_process import die_with_subprocesses
+from sqlqueue._execution.checkpoints import save_checkpoint
+from sqlqueue._execution.timeouts import Timeouts, Watch
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._runs.handler_run import HandlerRun, Host, Store
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.child_process import die_with_subprocesses
+
 from .messages import SYNC_SECONDS, AskLease, Finished, Run, RunState
 
 __all__ = ["ReportedTimeouts", "WorkerLink"]

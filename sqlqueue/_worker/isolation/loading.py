@@ -18,10 +18,10 @@ from typing import ClassVar
 
 from sqlalchemy.engine import URL
 
-from ..._arguments.encryption import Keyring
-from ..._jobs.wording import type_name
-from ..._queue import Queue, parts_of
-from ...errors import OptionError, RegistrationError
+from sqlqueue._arguments.encryption import Keyring
+from sqlqueue._jobs.wording import type_name
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue.errors import OptionError, RegistrationError
 
 __all__ = ["QueueLoader", "check_factory"]
 

@@ -11,8 +11,9 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from ..._telemetry import tracing
-from ...logs import JobFilter
+from sqlqueue._telemetry import tracing
+from sqlqueue.logs import JobFilter
+
 from .exceptions import PackedError, pack
 
 __all__ = ["Logged", "forward_unhandled", "logger_levels"]

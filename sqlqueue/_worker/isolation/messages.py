@@ -11,10 +11,11 @@ from dataclasses import fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from ..._jobs.delivery import Delivery
-from ..._jobs.outcomes import Outcome
-from ..._runs.held_job import HeldJob
-from ..._runs.report import RunReport
+from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._runs.report import RunReport
+
 from .exceptions import PackedError
 
 __all__ = ["SYNC_SECONDS", "AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]

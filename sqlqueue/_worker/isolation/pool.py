@@ -12,19 +12,20 @@ import time
 from collections.abc import Callable
 from functools import cache, partial
 
-from ..._database import database_of, first_line
-from ..._database.dialects.orphans import end_marked
-from ..._jobs.faults import SETUP_RETRY_DELAY
-from ..._jobs.outcomes import RETURNED, Outcome, Status
-from ..._jobs.tasks import Process
-from ..._queue import QueueParts
-from ..._runs.handler_run import Host
-from ..._runs.held_job import HeldJob
-from ..._telemetry.logs import log
-from ...errors import OptionError, RegistrationError
-from ...events import JobProgressed
-from ..child_process import ChildProcess, describe_exit
-from ..settings import Settings
+from sqlqueue._database import database_of, first_line
+from sqlqueue._database.dialects.orphans import end_marked
+from sqlqueue._jobs.faults import SETUP_RETRY_DELAY
+from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status
+from sqlqueue._jobs.tasks import Process
+from sqlqueue._queue import QueueParts
+from sqlqueue._runs.handler_run import Host
+from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.settings import Settings
+from sqlqueue.errors import OptionError, RegistrationError
+from sqlqueue.events import JobProgressed
+
 from .child import serve
 from .loading import QueueLoader
 from .logs import logger_levels

@@ -11,18 +11,19 @@ import time
 from dataclasses import replace
 from typing import cast
 
-from ..._execution.runner import Application
-from ..._execution.transactional import was_committed
-from ..._jobs.failure import Failure, Reason
-from ..._jobs.faults import use_attempt
-from ..._jobs.outcomes import DONE, Outcome, Status
-from ..._jobs.tasks import Task
-from ..._runs.handler_run import Host
-from ..._runs.held_job import CANCELLED, HeldJob, Progress
-from ..._telemetry.logs import log
-from ...errors import JobTimeout
-from ..child_process import ChildProcess, describe_exit
-from ..stacks import handler_stacks
+from sqlqueue._execution.runner import Application
+from sqlqueue._execution.transactional import was_committed
+from sqlqueue._jobs.failure import Failure, Reason
+from sqlqueue._jobs.faults import use_attempt
+from sqlqueue._jobs.outcomes import DONE, Outcome, Status
+from sqlqueue._jobs.tasks import Task
+from sqlqueue._runs.handler_run import Host
+from sqlqueue._runs.held_job import CANCELLED, HeldJob, Progress
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.stacks import handler_stacks
+from sqlqueue.errors import JobTimeout
+
 from .exceptions import traceback_of
 from .logs import Logged
 from .messages import SYNC_SECONDS, AskLease, Finished, LeaseState, Run, RunState

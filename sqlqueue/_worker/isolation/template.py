@@ -22,9 +22,10 @@ from pathlib import Path
 
 from sqlalchemy import Engine, QueuePool
 
-from ..._queue import Queue
-from ..channel import Channel
-from ..child_process import kill_on_hangup, open_lifeline
+from sqlqueue._queue import Queue
+from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.child_process import kill_on_hangup, open_lifeline
+
 from .forking import fork_and_run, serve_requests
 
 __all__ = ["CAN_FORK", "Template"]

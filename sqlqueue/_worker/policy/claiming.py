@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
-from ..._jobs.news import News
+from sqlqueue._jobs.news import News
+
 from .fleet import ALONE, Place
 from .polling import MIN_POLL, PollPolicy
 

@@ -12,7 +12,8 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ..._jobs.grace import UNSEEN_OUTAGE
+from sqlqueue._jobs.grace import UNSEEN_OUTAGE
+
 from . import leases
 
 __all__ = ["OutageGrace"]

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import math
 
-from ..._jobs.news import News
+from sqlqueue._jobs.news import News
+
 from .fleet import ALONE, LONGEST_ROUND, Place
 
 __all__ = ["MIN_POLL", "PollPolicy"]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Hashable, Sequence
 
-from ..._jobs.grace import Grace
+from sqlqueue._jobs.grace import Grace
 
 __all__ = ["Refusals"]
 

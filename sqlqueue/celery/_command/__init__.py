@@ -15,12 +15,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..._telemetry.logs import log
-from ...cli.hosted import set_up_loggers
-from ...errors import NotConfigured
-from .._differences import check_any_worker, check_consumer_steps, consumer_extensions
-from .._library import CeleryLibrary
-from .._logs import log_like_celerys_worker
+from sqlqueue._telemetry.logs import log
+from sqlqueue.celery._differences import check_any_worker, check_consumer_steps, consumer_extensions
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._logs import log_like_celerys_worker
+from sqlqueue.cli.hosted import set_up_loggers
+from sqlqueue.errors import NotConfigured
+
 from .consumer import Consumer
 from .options import check_flags, read_setup
 from .pool import pool_like

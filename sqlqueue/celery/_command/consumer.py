@@ -15,16 +15,16 @@ from typing import Any, NoReturn
 from celery.exceptions import WorkerShutdown
 
 from celery import bootsteps, platforms, signals
+from sqlqueue._queue import parts_of
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.isolation.template import Template
+from sqlqueue._worker.settings import Hosting
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._processes import UNWIND_SIGNAL, CommandSetup
+from sqlqueue.cli.forks import METRICS_VARIABLE
+from sqlqueue.cli.hosted import HostedWorker
+from sqlqueue.errors import NotConfigured, SqlQueueError
 
-from ..._queue import parts_of
-from ..._telemetry.logs import log
-from ..._worker.isolation.template import Template
-from ..._worker.settings import Hosting
-from ...cli.forks import METRICS_VARIABLE
-from ...cli.hosted import HostedWorker
-from ...errors import NotConfigured, SqlQueueError
-from .._library import CeleryLibrary
-from .._processes import UNWIND_SIGNAL, CommandSetup
 from .main_loop import MainLoop, apply_timer_entry, raise_if_shut_down
 from .options import make_worker
 

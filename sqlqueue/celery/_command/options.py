@@ -10,13 +10,14 @@ from typing import Any
 import billiard
 from celery.utils.text import str_to_list
 
-from ..._execution.gevent_timeouts import threads_are_greenlets
-from ..._queue import Queue
-from ..._telemetry.logs import log
-from ..._worker.isolation.template import CAN_FORK
-from ...cli.hosted import HostedWorker, native_queues
-from ...errors import NotConfigured
-from .._processes import FLAGS, CommandSetup
+from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
+from sqlqueue._queue import Queue
+from sqlqueue._telemetry.logs import log
+from sqlqueue._worker.isolation.template import CAN_FORK
+from sqlqueue.celery._processes import FLAGS, CommandSetup
+from sqlqueue.cli.hosted import HostedWorker, native_queues
+from sqlqueue.errors import NotConfigured
+
 from .spawning import queue_factory
 
 __all__ = ["check_flags", "make_worker", "read_setup"]

@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 
 from celery.concurrency.base import BasePool
 
-from ...errors import NotConfigured
+from sqlqueue.errors import NotConfigured
 
 __all__ = ["pool_like"]
 

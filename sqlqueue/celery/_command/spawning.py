@@ -11,10 +11,9 @@ import click
 from celery.app.utils import find_app
 
 from celery import Celery
-
-from ..._queue import Queue
-from ...errors import RegistrationError
-from .._differences import OWN_STEP
+from sqlqueue._queue import Queue
+from sqlqueue.celery._differences import OWN_STEP
+from sqlqueue.errors import RegistrationError
 
 __all__ = ["queue_factory"]
 

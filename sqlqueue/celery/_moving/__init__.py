@@ -10,13 +10,13 @@ from contextlib import contextmanager, suppress
 import kombu
 
 from celery import Celery
+from sqlqueue._database.dialects.urls import BROKER_SCHEME
+from sqlqueue._telemetry.logs import log
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._routing import is_own_broker
+from sqlqueue.celery._transport import is_database
+from sqlqueue.errors import NotConfigured, OptionError
 
-from ..._database.dialects.urls import BROKER_SCHEME
-from ..._telemetry.logs import log
-from ...errors import NotConfigured, OptionError
-from .._library import CeleryLibrary
-from .._routing import is_own_broker
-from .._transport import is_database
 from .broker import Broker, as_broker_error
 from .rabbitmq import RabbitMQ
 from .redis import Redis

@@ -12,8 +12,9 @@ from typing import Any
 import kombu
 from kombu.exceptions import ChannelError, OperationalError
 
-from ..._tasks.moving import BrokerError, Report, Unmovable, WaitingTask
-from .._library import CeleryLibrary
+from sqlqueue._tasks.moving import BrokerError, Report, Unmovable, WaitingTask
+from sqlqueue.celery._library import CeleryLibrary
+
 from .messages import Converter
 from .selection import TakeOver, chosen_queues, declaration_of
 

@@ -12,13 +12,13 @@ from typing import Any
 import kombu
 from kombu.utils import json as kombu_json
 
-from ..._jobs.job import BoundJob
-from ..._tasks.bridge import SEND_OPTIONS, clamped
-from ..._tasks.moving import Unmovable, WaitingTask
-from ..._tasks.text import job_name, parse, unparse
-from ...errors import ArgumentError, OptionError
-from .._library import CeleryLibrary
-from .._sending import Producer, first_priority_of
+from sqlqueue._jobs.job import BoundJob
+from sqlqueue._tasks.bridge import SEND_OPTIONS, clamped
+from sqlqueue._tasks.moving import Unmovable, WaitingTask
+from sqlqueue._tasks.text import job_name, parse, unparse
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._sending import Producer, first_priority_of
+from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["MALFORMED", "NOT_TASKS", "RUN_HERE", "Converter"]
 

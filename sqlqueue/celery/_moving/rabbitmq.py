@@ -17,9 +17,10 @@ import amqp  # type: ignore[import-untyped,unused-ignore]
 import kombu
 from celery.app.defaults import DEFAULTS
 
-from ..._tasks.moving import Unmovable, WaitingTask
-from .._library import CeleryLibrary
-from .._routing import DELAYED_EXCHANGES, bound_queues
+from sqlqueue._tasks.moving import Unmovable, WaitingTask
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._routing import DELAYED_EXCHANGES, bound_queues
+
 from .broker import Broker
 from .messages import RUN_HERE
 from .selection import TakeOver, declaration_of

@@ -15,8 +15,9 @@ from typing import Any
 import kombu
 from kombu.utils import json as kombu_json
 
-from .._library import CeleryLibrary
-from .._routing import bound_queues
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.celery._routing import bound_queues
+
 from .broker import Broker
 from .messages import MALFORMED, NOT_TASKS
 from .selection import TakeOver

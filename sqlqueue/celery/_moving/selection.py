@@ -12,10 +12,9 @@ from celery.app.routes import MapRoute
 from kombu.common import Broadcast
 
 from celery import Celery
-
-from ..._tasks.moving import Report
-from ...errors import OptionError
-from .._library import CeleryLibrary
+from sqlqueue._tasks.moving import Report
+from sqlqueue.celery._library import CeleryLibrary
+from sqlqueue.errors import OptionError
 
 __all__ = ["TakeOver", "chosen_queues", "declaration_of"]
 

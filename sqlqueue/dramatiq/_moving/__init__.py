@@ -12,8 +12,9 @@ from urllib.parse import urlsplit
 from dramatiq.broker import Broker
 from dramatiq.common import dq_name
 
-from ..._tasks.moving import OtherBroker, Report, Unmovable
-from ...errors import NotConfigured, OptionError
+from sqlqueue._tasks.moving import OtherBroker, Report, Unmovable
+from sqlqueue.errors import NotConfigured, OptionError
+
 from .application import BAD_URL, Application
 
 __all__ = ["Application", "open_broker", "take_over"]

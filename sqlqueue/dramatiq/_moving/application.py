@@ -15,12 +15,11 @@ from dramatiq.common import dq_name, q_name
 from dramatiq.middleware import AgeLimit
 
 import dramatiq
-
-from ..._tasks.bridge import clamped
-from ..._tasks.moving import Report, Unmovable, WaitingTask
-from ..._tasks.text import job_name
-from ...errors import ArgumentError, OptionError
-from .._messages import checked_encoder, restore_message
+from sqlqueue._tasks.bridge import clamped
+from sqlqueue._tasks.moving import Report, Unmovable, WaitingTask
+from sqlqueue._tasks.text import job_name
+from sqlqueue.dramatiq._messages import checked_encoder, restore_message
+from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["BAD_URL", "LATE", "RUN_HERE", "TIMEOUT", "Application", "mention_dead_letters"]
 

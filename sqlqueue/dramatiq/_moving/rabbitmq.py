@@ -17,8 +17,9 @@ from dramatiq.common import dq_name, q_name, xq_name
 from pika import exceptions
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
 
-from ..._tasks.moving import BrokerError, OtherBroker, Report, Unmovable, WaitingTask
-from ...errors import OptionError
+from sqlqueue._tasks.moving import BrokerError, OtherBroker, Report, Unmovable, WaitingTask
+from sqlqueue.errors import OptionError
+
 from .application import BAD_URL, LATE, TIMEOUT, Application, mention_dead_letters
 
 __all__ = ["RabbitMQ", "connect"]

@@ -16,8 +16,9 @@ import redis
 from dramatiq.brokers.redis import RedisBroker
 from dramatiq.common import current_millis, dq_name, q_name, xq_name
 
-from ..._tasks.moving import BrokerError, OtherBroker, Report, Unmovable, WaitingTask
-from ...errors import OptionError
+from sqlqueue._tasks.moving import BrokerError, OtherBroker, Report, Unmovable, WaitingTask
+from sqlqueue.errors import OptionError
+
 from .application import BAD_URL, LATE, TIMEOUT, Application, mention_dead_letters
 
 __all__ = ["Redis", "connect"]
