@@ -38,20 +38,20 @@ if TYPE_CHECKING:
     from ._admin.records import JobRecord
     from ._admin.step_queries import SignalInfo, StepInfo
     from ._admin.workers import WorkerInfo
-    from ._arguments.serialization import Sensitive
     from ._finished.attempts import AttemptError
     from ._finished.statistics import JobStats
-    from ._jobs.backoff import Exponential, Fixed, Steps
-    from ._jobs.context import JobContext, RetryingSteps, current_job
-    from ._jobs.delivery import Delivery
-    from ._jobs.failure import Reason
-    from ._jobs.job import BoundJob, Job, Pushed
-    from ._jobs.options import Key
-    from ._jobs.outcomes import Discard, Fail, Release, Retry
-    from ._jobs.signature import supplies
-    from ._jobs.workflows import Batch, Chain, batch, chain
+    from ._model.arguments.serialization import Sensitive
+    from ._model.arguments.signature import supplies
+    from ._model.deliveries.backoff import Exponential, Fixed, Steps
+    from ._model.deliveries.delivery import Delivery
+    from ._model.deliveries.outcomes import Discard, Fail, Release, Retry
+    from ._model.jobs.job import BoundJob, Job, Pushed
+    from ._model.jobs.options import Key
+    from ._model.jobs.workflows import Batch, Chain, batch, chain
+    from ._model.runs.context import JobContext, RetryingSteps, current_job
+    from ._model.runs.held_job import Progress
+    from ._model.text.failure import Reason
     from ._queue import Queue
-    from ._runs.held_job import Progress
     from ._schedules.values import ScheduleInfo
     from ._worker import Worker
 
@@ -127,17 +127,17 @@ _HOMES = {
     "._admin.workers": ("WorkerInfo",),
     "._finished.attempts": ("AttemptError",),
     "._finished.statistics": ("JobStats",),
-    "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
-    "._jobs.context": ("JobContext", "RetryingSteps", "current_job"),
-    "._runs.held_job": ("Progress",),
-    "._jobs.delivery": ("Delivery",),
-    "._jobs.failure": ("Reason",),
-    "._jobs.job": ("BoundJob", "Job", "Pushed"),
-    "._jobs.options": ("Key",),
-    "._jobs.outcomes": ("Discard", "Fail", "Release", "Retry"),
-    "._arguments.serialization": ("Sensitive",),
-    "._jobs.signature": ("supplies",),
-    "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),
+    "._model.deliveries.backoff": ("Exponential", "Fixed", "Steps"),
+    "._model.runs.context": ("JobContext", "RetryingSteps", "current_job"),
+    "._model.runs.held_job": ("Progress",),
+    "._model.deliveries.delivery": ("Delivery",),
+    "._model.text.failure": ("Reason",),
+    "._model.jobs.job": ("BoundJob", "Job", "Pushed"),
+    "._model.jobs.options": ("Key",),
+    "._model.deliveries.outcomes": ("Discard", "Fail", "Release", "Retry"),
+    "._model.arguments.serialization": ("Sensitive",),
+    "._model.arguments.signature": ("supplies",),
+    "._model.jobs.workflows": ("Batch", "Chain", "batch", "chain"),
     "._queue": ("Queue",),
     "._schedules.values": ("ScheduleInfo",),
     "._worker": ("Worker",),

@@ -18,10 +18,10 @@ from typing import Annotated
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
-from ._arguments.serialization import Sensitive
-from ._jobs.backoff import Fixed
-from ._jobs.context import JobContext
-from ._jobs.workflows import batch, chain
+from ._model.arguments.serialization import Sensitive
+from ._model.deliveries.backoff import Fixed
+from ._model.jobs.workflows import batch, chain
+from ._model.runs.context import JobContext
 from ._queue import Queue
 from ._worker import Worker
 

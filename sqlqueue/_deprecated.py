@@ -110,7 +110,7 @@ class QueueNames:
 
         @_replaced_by("the backoff policy itself, which is callable")
         def backoff(self, name: str, attempt: int) -> float:
-            return _module("_jobs.backoff").delay_after(self._registry.backoff(name), attempt)
+            return _module("_model.deliveries.backoff").delay_after(self._registry.backoff(name), attempt)
 
         def __dir__(self) -> list[str]:
             return [name for name in super().__dir__() if name.startswith("_") or name not in vars(QueueNames)]
@@ -128,8 +128,8 @@ class HeadersNames:
 
         def read(self, function: F) -> F:
             warn("queue.headers.read", "a middleware that reads context.headers")
-            _module("_telemetry.event_bus").plain_function(function, "headers.read")
-            around = _module("_jobs.middleware").Around
+            _module("_model.telemetry.event_bus").plain_function(function, "headers.read")
+            around = _module("_model.runs.middleware").Around
             self._readers.append(around(lambda context: _reading(function, dict(context.headers))))
             return function
 
@@ -146,7 +146,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
         entering.__enter__()
         manager = entering
     except BaseException as error:
-        _module("_telemetry.event_bus").complain("headers.read", function, error)
+        _module("_model.telemetry.event_bus").complain("headers.read", function, error)
     try:
         yield
     except BaseException as error:
@@ -160,7 +160,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
         except BaseException as error:
             if error is not failure:
                 # Log only the class: the message may quote the job's error, and so a sensitive argument.
-                _module("_telemetry.logs").log.error(
+                _module("_model.logs").log.error(
                     "headers.read, %s, raised %s", getattr(function, "__qualname__", "it"), type(error).__name__
                 )
 

@@ -29,8 +29,6 @@ from ._admin.results import Results
 from ._admin.search_terms import parse_search
 from ._admin.step_queries import SignalInfo
 from ._admin.workers import WorkerInfo
-from ._arguments.encryption import Keyring
-from ._arguments.json_codecs import JSON
 from ._consumer.deliveries import Deliveries
 from ._database.connections import zope
 from ._database.connections.sessions import session_first
@@ -38,10 +36,12 @@ from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
 from ._deprecated import QueueNames
 from ._finished.statistics import JobStats
-from ._jobs.backoff import Backoff, seconds
-from ._jobs.chunked import ChunkedJob
-from ._jobs.context import JobContext, Middleware
-from ._jobs.decorators import (
+from ._model.arguments.encryption import Keyring
+from ._model.arguments.json_codecs import JSON
+from ._model.deliveries.backoff import Backoff, seconds
+from ._model.deliveries.delivery import Delivery
+from ._model.jobs.chunked import ChunkedJob
+from ._model.jobs.decorators import (
     ChunkedDecorator,
     JobDecorator,
     Plain,
@@ -52,10 +52,9 @@ from ._jobs.decorators import (
     Unclear,
     V_contra,
 )
-from ._jobs.delivery import Delivery
-from ._jobs.headers import Headers
-from ._jobs.job import BoundJob, Job, JobFunction, Pushed, default_name
-from ._jobs.options import (
+from ._model.jobs.headers import Headers
+from ._model.jobs.job import BoundJob, Job, JobFunction, Pushed, default_name
+from ._model.jobs.options import (
     DEFAULT_ATTEMPTS,
     DEFAULT_BACKOFF,
     DEFAULT_QUEUE,
@@ -69,11 +68,13 @@ from ._jobs.options import (
     check_shard_name,
     read_options,
 )
-from ._jobs.parsing import parse_timezone
-from ._jobs.registry import Registry, check_event
-from ._jobs.session_types import AnySession
-from ._jobs.url_objects import URLText
-from ._jobs.workflows import Batch, Chain, shards_in
+from ._model.jobs.registry import Registry, check_event
+from ._model.jobs.workflows import Batch, Chain, shards_in
+from ._model.runs.context import JobContext, Middleware
+from ._model.session_types import AnySession
+from ._model.telemetry.event_bus import Listeners, ShardListeners, plain_function
+from ._model.text.parsing import parse_timezone
+from ._model.text.url_objects import URLText
 from ._producer.enqueuer import CurrentSession, check_current_session
 from ._producer.pusher import Pusher
 from ._schedules.declared import DeclaredSchedules
@@ -81,7 +82,6 @@ from ._schedules.rules import cron_rule, interval_rule
 from ._schedules.schedules import Schedules
 from ._schedules.values import Schedule, make_schedule
 from ._steps.signals import KEEP_SECONDS
-from ._telemetry.event_bus import Listeners, ShardListeners, plain_function
 from .errors import OptionError, RegistrationError
 from .events import Event
 from .relay import Destination, Relay
@@ -92,7 +92,7 @@ if TYPE_CHECKING:
 
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_session
 
-    from ._jobs.session_types import AnyAsyncSession
+    from ._model.session_types import AnyAsyncSession
     from .testing import Death, Drained, InlineRuns, Pushes
 
 __all__ = ["Queue", "QueueParts", "narrowed", "parts_of"]

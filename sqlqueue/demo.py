@@ -15,7 +15,7 @@ import click
 from sqlalchemy import create_engine, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
-from ._jobs.backoff import Fixed
+from ._model.deliveries.backoff import Fixed
 from ._queue import Queue
 from .cli import main as sqlqueue
 from .errors import SqlQueueError

@@ -31,7 +31,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from ._jobs.failure import Reason
+from ._model.text.failure import Reason
 
 __all__ = [
     "DeliveryEvent",

@@ -9,8 +9,8 @@ import logging
 from datetime import UTC, datetime
 from typing import Any
 
-from ._jobs.context import current_job
-from ._telemetry.logs import JOB_FIELDS, fields_of
+from ._model.logs import JOB_FIELDS, fields_of
+from ._model.runs.context import current_job
 
 __all__ = ["JSONFormatter", "JobFilter"]
 

@@ -15,11 +15,11 @@ from opentelemetry.trace import SpanKind, StatusCode
 
 from opentelemetry import propagate, trace
 
-from ._jobs.context import JobContext
-from ._jobs.failure import shortened
-from ._jobs.headers import destination
-from ._jobs.middleware import Around
-from ._jobs.outcomes import Discard, Release
+from ._model.deliveries.outcomes import Discard, Release
+from ._model.jobs.headers import destination
+from ._model.runs.context import JobContext
+from ._model.runs.middleware import Around
+from ._model.text.failure import shortened
 from ._queue import Queue, parts_of
 from ._version import __version__
 

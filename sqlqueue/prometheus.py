@@ -27,7 +27,7 @@ from ._admin.missing_keys import count_waiting_for_keys
 from ._admin.report_cache import Cache
 from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
 from ._database.connections.reporting import reporting
-from ._jobs.registry import Registry
+from ._model.jobs.registry import Registry
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError
 from .events import (

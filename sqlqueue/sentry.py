@@ -24,13 +24,13 @@ from sentry_sdk.integrations import logging as sentry_logging
 from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.utils import event_from_exception
 
-from ._arguments.task_payloads import open_entry
-from ._jobs.delivery import Delivery
-from ._jobs.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
-from ._jobs.failure import chain as linked_errors
-from ._jobs.outcomes import Outcome, Release, Status
-from ._telemetry import tracing
-from ._telemetry.logs import JOB_FIELDS, fields_of
+from ._model.arguments.task_payloads import open_entry
+from ._model.deliveries.delivery import Delivery
+from ._model.deliveries.outcomes import Outcome, Release, Status
+from ._model.logs import JOB_FIELDS, fields_of
+from ._model.telemetry import tracing
+from ._model.text.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
+from ._model.text.failure import chain as linked_errors
 
 __all__ = ["SqlQueueIntegration"]
 
@@ -38,7 +38,7 @@ ORIGIN = "auto.queue.sqlqueue"
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
 # These packages pass payloads to foreign code: SQLAlchemy, drivers, the application's listeners. Others call handlers.
 PASSES_ARGUMENTS = re.compile(
-    r"sqlqueue\._(admin|arguments|consumer|database|driver|lifecycle|patches|producer|schedules|workflows)\."
+    r"sqlqueue\._(admin|model\.arguments|consumer|database|driver|lifecycle|patches|producer|schedules|workflows)\."
 )
 FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
 SENSITIVE_MARK = "_sqlqueue_sensitive"  # an attribute, since built-in errors allow no weak references

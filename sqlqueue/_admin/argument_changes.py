@@ -10,15 +10,24 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
-from sqlqueue._arguments.encryption import PLACEHOLDERS, PRECAUTION
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import MESSAGE, RESERVED, REST, TASK, Serializer, from_json, shown_name, to_json
-from sqlqueue._arguments.task_payloads import read_task, split_library_json, task_entry, write_task
-from sqlqueue._arguments.untyped import split
-from sqlqueue._jobs.job import Job
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.tasks import Task, TaskHooks, may_shift_arguments
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.arguments.encryption import PLACEHOLDERS, PRECAUTION
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import (
+    MESSAGE,
+    RESERVED,
+    REST,
+    TASK,
+    Serializer,
+    from_json,
+    shown_name,
+    to_json,
+)
+from sqlqueue._model.arguments.task_payloads import read_task, split_library_json, task_entry, write_task
+from sqlqueue._model.arguments.untyped import split
+from sqlqueue._model.jobs.job import Job
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.tasks import Task, TaskHooks, may_shift_arguments
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, SqlQueueError
 
 from .typed_arguments import TypedText, read_argument

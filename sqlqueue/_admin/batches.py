@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.context import current_job
-from sqlqueue._jobs.options import check_id, check_integer
-from sqlqueue._jobs.session_types import AnySession
-from sqlqueue._jobs.workflows import Workflow, batch
 from sqlqueue._lifecycle.batches import cancel_batch, forget_batch
+from sqlqueue._model.jobs.options import check_id, check_integer
+from sqlqueue._model.jobs.workflows import Workflow, batch
+from sqlqueue._model.runs.context import current_job
+from sqlqueue._model.session_types import AnySession
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import OptionError
 
@@ -21,7 +21,7 @@ from .batch_queries import BatchInfo, get_batch, list_batches
 from .results import Results
 
 if TYPE_CHECKING:
-    from sqlqueue._jobs.session_types import AnyAsyncSession
+    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Batches"]
 

@@ -12,14 +12,14 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.encryption import KEYED_PREFIX
-from sqlqueue._arguments.serialization import shown_name
 from sqlqueue._database import database_of, has_steps
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.failed import store_arguments
-from sqlqueue._jobs.options import check_queue_name
-from sqlqueue._jobs.registry import Registry
 from sqlqueue._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
+from sqlqueue._model.arguments.encryption import KEYED_PREFIX
+from sqlqueue._model.arguments.serialization import shown_name
+from sqlqueue._model.jobs.options import check_queue_name
+from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._producer.pusher import writing_arguments
 from sqlqueue.errors import OptionError, StepError
 

@@ -19,12 +19,12 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import has_lease
 from sqlqueue._driver.wait import lock_delayed
-from sqlqueue._jobs.options import check_id, check_queue_name
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.steps import Kind
 from sqlqueue._lifecycle.cancelling import Cancelled, cancel_job, cancel_jobs, clear_jobs
 from sqlqueue._lifecycle.suspensions import run_now
 from sqlqueue._lifecycle.transition import FollowUp, Transition
+from sqlqueue._model.jobs.options import check_id, check_queue_name
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue.errors import LockTimeout
 
 from .cutoffs import last_queued_id

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import HIDDEN
 from sqlqueue._finished.attempts import AttemptError
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import HIDDEN
+from sqlqueue._model.runs.steps import Kind
 
 from .records import JobRecord
 from .states import FINISHED

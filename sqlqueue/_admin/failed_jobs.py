@@ -16,11 +16,11 @@ import sqlalchemy as sa
 from sqlqueue._database import in_groups
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.options import check_integer
-from sqlqueue._jobs.wording import type_name
 from sqlqueue._lifecycle.retries import failed_since, forget_failed
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.logs import log
+from sqlqueue._model.text.failure import Reason
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import OptionError
 
 from .changed_retries import ChangedRetries, RetryChanges

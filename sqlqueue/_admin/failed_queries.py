@@ -12,11 +12,11 @@ from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.own_headers import without_own_headers
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.own_headers import without_own_headers
+from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import ArgumentError
 
 __all__ = [

@@ -16,11 +16,11 @@ from sqlqueue._database.connections.transactions import Run
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import require_v2, require_v3
 from sqlqueue._driver.states import wait_mark, waits_for
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
-from sqlqueue._jobs.steps import Kind
-from sqlqueue._jobs.stored_keys import stored_key
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
+from sqlqueue._model.jobs.stored_keys import stored_key
+from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import Reason
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import OptionError
 
 from .fair_keys import has_fair_key

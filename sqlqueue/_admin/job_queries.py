@@ -15,7 +15,7 @@ from sqlqueue._consumer.lanes import Lane, find_lanes, in_lane
 from sqlqueue._database import by_primary_key, by_ready_index, now
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, lease_end, waits_for
-from sqlqueue._runs.held_job import Progress
+from sqlqueue._model.runs.held_job import Progress
 
 from .records import JobRecord
 from .states import backs_off, due_since, in_state

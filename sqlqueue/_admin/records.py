@@ -12,20 +12,20 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import HIDDEN, from_json
-from sqlqueue._arguments.task_payloads import plain_arguments
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._database.versions import has_v2, missing_job_columns
 from sqlqueue._driver.states import Reservation
 from sqlqueue._finished.attempts import AttemptError, read_errors
 from sqlqueue._finished.recording import redacted
-from sqlqueue._jobs.failure import NOT_RECORDED
-from sqlqueue._jobs.own_headers import CHECKPOINT, without_own_headers
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.stored_keys import fair_key_in
-from sqlqueue._jobs.workflows import jobs_in, unpack
-from sqlqueue._runs.held_job import Progress
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import HIDDEN, from_json
+from sqlqueue._model.arguments.task_payloads import plain_arguments
+from sqlqueue._model.deliveries.own_headers import CHECKPOINT, without_own_headers
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.stored_keys import fair_key_in
+from sqlqueue._model.jobs.workflows import jobs_in, unpack
+from sqlqueue._model.runs.held_job import Progress
+from sqlqueue._model.text.failure import NOT_RECORDED
 from sqlqueue._waiting.gates import WAIT_MARKS
 from sqlqueue._workflows.nesting import RETRIED
 from sqlqueue.errors import ArgumentError, SqlQueueError

@@ -14,15 +14,15 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.annotations import UnsupportedAnnotation
-from sqlqueue._arguments.serialization import read_value
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.versions import require_v2
 from sqlqueue._finished.expiry import TOMBSTONE
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.context import current_run
-from sqlqueue._jobs.options import check_id, check_job_name
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
+from sqlqueue._model.arguments.serialization import read_value
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.jobs.options import check_id, check_job_name
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.context import current_run
 from sqlqueue.errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 
 from .batch_queries import get_batch

@@ -13,8 +13,8 @@ import sqlalchemy as sa
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.failure import Reason
 from sqlqueue._lifecycle.retries import retry_failed
+from sqlqueue._model.text.failure import Reason
 
 from .failed_queries import queues_of_failed
 from .job_filter import JobFilter

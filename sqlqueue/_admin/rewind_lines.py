@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from sqlqueue._jobs.steps import Kind
 from sqlqueue._lifecycle.rewinding import Rewind
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue._steps.forgetting import StepRow
 
 __all__ = ["describe_rewind"]

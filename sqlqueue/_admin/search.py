@@ -15,16 +15,16 @@ from itertools import islice
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import from_json
-from sqlqueue._arguments.task_payloads import plain_arguments
 from sqlqueue._consumer.lanes import find_lanes, in_lane
 from sqlqueue._database import by_primary_key, by_ready_index, now
 from sqlqueue._database.connections.transactions import Run
 from sqlqueue._database.schema import Query, Tables
-from sqlqueue._jobs.options import check_integer
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.task_ids import made_up_id
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.arguments.task_payloads import plain_arguments
+from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.task_ids import made_up_id
 from sqlqueue.errors import ArgumentError
 
 from .job_filter import MAX_ID, JobFilter

@@ -15,14 +15,14 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.annotations import UnsupportedAnnotation
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import MESSAGE, Serializer, from_json
-from sqlqueue._arguments.untyped import split
-from sqlqueue._jobs.options import JOB_NAME
-from sqlqueue._jobs.stored_keys import stored_order
-from sqlqueue._jobs.task_ids import job_id_in
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import MESSAGE, Serializer, from_json
+from sqlqueue._model.arguments.untyped import split
+from sqlqueue._model.jobs.options import JOB_NAME
+from sqlqueue._model.jobs.stored_keys import stored_order
+from sqlqueue._model.jobs.task_ids import job_id_in
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]

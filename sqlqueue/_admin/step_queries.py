@@ -13,13 +13,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import HIDDEN, read_value
 from sqlqueue._database import in_groups
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.failure import NOT_RECORDED, one_line
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import HIDDEN, read_value
+from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import NOT_RECORDED, one_line
 from sqlqueue._steps.mailboxes import kind_of_row
 from sqlqueue._steps.records import SECRET, WAITING, split_name
 from sqlqueue._steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key

@@ -9,11 +9,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import RESERVED, from_json
-from sqlqueue._arguments.task_payloads import task_entry
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.task_ids import made_up_id
-from sqlqueue._jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue._model.arguments.serialization import RESERVED, from_json
+from sqlqueue._model.arguments.task_payloads import task_entry
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.task_ids import made_up_id
+from sqlqueue._model.jobs.tasks import ADAPTER_JOBS, Task
 from sqlqueue.errors import ArgumentError
 
 from .states import FINISHED

@@ -9,12 +9,12 @@ from contextlib import suppress
 from types import UnionType
 from typing import Any, NamedTuple, Union, get_args, get_origin
 
-from sqlqueue._arguments.annotations import unwrap
-from sqlqueue._arguments.codec_choice import is_untyped
-from sqlqueue._arguments.json_codecs import JSON, Misfit
-from sqlqueue._arguments.serialization import Serializer, shown_name
-from sqlqueue._arguments.untyped import restore
-from sqlqueue._jobs.typed_values import parse_value
+from sqlqueue._model.arguments.annotations import unwrap
+from sqlqueue._model.arguments.codec_choice import is_untyped
+from sqlqueue._model.arguments.json_codecs import JSON, Misfit
+from sqlqueue._model.arguments.serialization import Serializer, shown_name
+from sqlqueue._model.arguments.typed_values import parse_value
+from sqlqueue._model.arguments.untyped import restore
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["TypedText", "read_argument", "takes_anything"]

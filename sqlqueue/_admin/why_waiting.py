@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import HIDDEN
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import Reservation
+from sqlqueue._model.arguments.serialization import HIDDEN
 from sqlqueue._waiting.gates import find_blockers
 from sqlqueue._workflows.nesting import stopped_batches
 

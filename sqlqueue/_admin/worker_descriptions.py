@@ -19,7 +19,7 @@ from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, now
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.jobs.registry import Registry
 
 from .local_processes import has_ended, own_identity
 from .workers import DEAD_AFTER, HEARTBEAT_SECONDS, WorkerInfo, list_workers

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable
 
 from sqlqueue._driver.claim import ClaimedRow, Lease, lease_due, undo_lease
 from sqlqueue._driver.claim_filter import ClaimFilter
-from sqlqueue._jobs.delivery import Delivery
 from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._model.deliveries.delivery import Delivery
 
 from .admitting import Admitted, admit, admit_ungated
 from .finding.search import Search

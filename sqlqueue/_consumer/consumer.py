@@ -12,10 +12,10 @@ from collections.abc import Callable
 from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.grace import Grace, no_grace
-from sqlqueue._jobs.registry import Registry
 from sqlqueue._lifecycle.transition import Transition
-from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._model.deliveries.grace import Grace, no_grace
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._waiting.locked_keys import LockedKeys
 from sqlqueue._waiting.pacer import Pacer
 from sqlqueue._waiting.snapshots import SnapshotWatch

@@ -12,24 +12,24 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeAlias
 
-from sqlqueue._arguments.encryption import MissingKey, TamperedValue
 from sqlqueue._database import database_of
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.claim import MAX_LEASE, MIN_LEASE
 from sqlqueue._driver.renew import read_lease_end
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import LEAVING
-from sqlqueue._jobs.failure import NOT_RECORDED, Failure
-from sqlqueue._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
-from sqlqueue._jobs.options import check_integer, check_queue_name
-from sqlqueue._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.wording import type_name
 from sqlqueue._lifecycle.transition import FollowUp
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._runs.report import NO_REPORT, RunReport
-from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._model.arguments.encryption import MissingKey, TamperedValue
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import LEAVING
+from sqlqueue._model.deliveries.outcomes import DONE, Outcome, Status, fail_if_too_late
+from sqlqueue._model.deliveries.report import NO_REPORT, RunReport
+from sqlqueue._model.faults import RESOURCE_BACKOFF, judge_undecrypted
+from sqlqueue._model.jobs.options import check_integer, check_queue_name
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._model.text.failure import NOT_RECORDED, Failure
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import LockTimeout, OptionError, StaleDelivery
 
 from .consumer import Consumer, host_name

@@ -11,14 +11,14 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
-from sqlqueue._arguments.serialization import from_json
 from sqlqueue._database.schema import in_utc
 from sqlqueue._driver.claim import ClaimedRow, Lease
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES
 from sqlqueue._driver.states import ABANDONED
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Failure, Reason
-from sqlqueue._jobs.own_headers import STEPS, take_own_headers
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.own_headers import STEPS, take_own_headers
+from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue.errors import ArgumentError
 
 from .lanes import Lane

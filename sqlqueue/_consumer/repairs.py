@@ -17,10 +17,10 @@ import sqlalchemy as sa
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, in_groups
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.grace import Grace
 from sqlqueue._lifecycle.batches import fold_batch
 from sqlqueue._lifecycle.transition import FollowUp
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.logs import log
 from sqlqueue._waiting.admission import Admission, Flushed
 from sqlqueue._waiting.gate import Key
 from sqlqueue._waiting.gates import GATES, stalled_keys

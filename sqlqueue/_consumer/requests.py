@@ -12,8 +12,8 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from sqlqueue._driver.claim import ClaimedRow
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Failure
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.text.failure import Failure
 
 from .judging import Quarantine
 

@@ -12,23 +12,23 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
-from sqlqueue._arguments.serialization import RESERVED
 from sqlqueue._database.schema import in_utc
 from sqlqueue._driver.claim import ClaimedRow, Lease, undo_lease
 from sqlqueue._driver.claim_filter import ClaimFilter
 from sqlqueue._finished.attempts import WORKER_LOST, append_errors
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Failure, Reason, one_line
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._jobs.outcomes import Outcome, Status
-from sqlqueue._jobs.own_headers import without_own_headers
 from sqlqueue._lifecycle.cancelling import ending_of
 from sqlqueue._lifecycle.revoking import REVOKED, find_revoked
 from sqlqueue._lifecycle.transition import Transition
-from sqlqueue._telemetry.event_bus import Listeners
-from sqlqueue._telemetry.logs import log, log_ended
-from sqlqueue._telemetry.tracing import report_failure
+from sqlqueue._model.arguments.serialization import RESERVED
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Outcome, Status
+from sqlqueue._model.deliveries.own_headers import without_own_headers
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.logs import log, log_ended
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._model.telemetry.tracing import report_failure
+from sqlqueue._model.text.failure import Failure, Reason, one_line
 from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from sqlqueue._waiting.gate import keys_of
 from sqlqueue._waiting.locked_keys import RECHECK_SECONDS

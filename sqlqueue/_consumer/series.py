@@ -17,8 +17,8 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.claim import undo_lease
-from sqlqueue._jobs.delivery import Delivery
 from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._waiting.gates import rivals_of
 from sqlqueue._waiting.holds import start_hold
 from sqlqueue._waiting.releases import WITHOUT_HOLDS, has_worker_of

@@ -20,14 +20,14 @@ from sqlqueue._driver.failed import failed_tokens
 from sqlqueue._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
 from sqlqueue._driver.states import held_ids, lock_leases, read_leases, returned_token
 from sqlqueue._finished.attempts import append_errors
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import LEAVING, Ending
-from sqlqueue._jobs.outcomes import Outcome, Status, discard_as_replaced
 from sqlqueue._lifecycle.findings import store_findings
 from sqlqueue._lifecycle.rewriting import rewrite_rows
 from sqlqueue._lifecycle.suspensions import suspension_delays
 from sqlqueue._lifecycle.transition import Transition, needs_row
-from sqlqueue._runs.report import NO_REPORT, RunReport
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import LEAVING, Ending
+from sqlqueue._model.deliveries.outcomes import Outcome, Status, discard_as_replaced
+from sqlqueue._model.deliveries.report import NO_REPORT, RunReport
 from sqlqueue._unique.replaced import lock_replaced
 from sqlqueue._waiting.admission import Admission
 from sqlqueue._waiting.gate import keys_of

@@ -18,9 +18,9 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue._jobs.options import check_shard_name
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.jobs.options import check_shard_name
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import NotConfigured, NotTransactional, OptionError
 
 from . import consumer_url, producer_engine, schema_of

@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._jobs.own_headers import STEPS
+from sqlqueue._model.deliveries.own_headers import STEPS
 
 from .dialects.base import in_groups
 from .dialects.notifications import channel_of, wake_more, wake_sleepers

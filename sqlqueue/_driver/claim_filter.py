@@ -10,7 +10,7 @@ from typing import Any
 
 from sqlqueue._database import Database
 from sqlqueue._database.schema import FAR
-from sqlqueue._jobs.stored_keys import fair_prefix
+from sqlqueue._model.jobs.stored_keys import fair_prefix
 
 from .states import ABANDONED, outside_grace
 

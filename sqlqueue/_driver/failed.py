@@ -14,13 +14,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import Database, database_of, now, rows_as_json
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import missing_job_columns
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import CLASS_LENGTH
-from sqlqueue._jobs.own_headers import CHECKPOINT
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.own_headers import CHECKPOINT
+from sqlqueue._model.text.failure import CLASS_LENGTH
 
 __all__ = [
     "HELD_KEY_UNTIL_STARTED",

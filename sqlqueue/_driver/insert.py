@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import (
     after,
     before,
@@ -31,10 +30,11 @@ from sqlqueue._database import (
 from sqlqueue._database.dialects.postgresql import insert_key
 from sqlqueue._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from sqlqueue._database.versions import has_v3, missing_job_columns
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.own_headers import REPLACES
-from sqlqueue._jobs.stored_keys import stored_fair_key, stored_order
-from sqlqueue._jobs.workflows import STANDALONE, Membership
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.own_headers import REPLACES
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.stored_keys import stored_fair_key, stored_order
+from sqlqueue._model.jobs.workflows import STANDALONE, Membership
 from sqlqueue.errors import ArgumentError
 
 from .states import is_unstarted

@@ -11,12 +11,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import Database, after, database_of, in_groups, microseconds, table_name
 from sqlqueue._database.cursors import count_changed, for_driver
 from sqlqueue._database.dialects.postgresql import BY_CTID, CTID
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue.errors import StaleDelivery
 
 from .states import FENCE, has_lease, held_ids

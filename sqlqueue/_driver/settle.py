@@ -19,7 +19,7 @@ from sqlqueue._database.dialects.base import text
 from sqlqueue._database.dialects.mysql import MySQL
 from sqlqueue._database.dialects.postgresql import AMONG_IDS, PostgreSQL, id_array
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._model.deliveries.delivery import Delivery
 
 from .states import FENCE, SUSPENSIONS, fence, old_position, returned_token, wait_mark
 

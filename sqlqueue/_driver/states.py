@@ -26,7 +26,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 
 __all__ = [
     "ABANDONED",

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, has_steps, in_groups, now, wake_workers
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 
 from .states import ABANDONED, PARKED, has_lease, is_parked, is_unstarted, old_position, wait_mark
 

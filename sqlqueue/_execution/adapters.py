@@ -11,8 +11,8 @@ from contextlib import closing
 from functools import partial
 from typing import Any
 
-from sqlqueue._jobs.context import CallNext, JobContext, Layer
-from sqlqueue._jobs.middleware import call_layer, call_layer_async, is_async_layer
+from sqlqueue._model.runs.context import CallNext, JobContext, Layer
+from sqlqueue._model.runs.middleware import call_layer, call_layer_async, is_async_layer
 
 from .blocking_calls import BlockingCalls
 from .event_loop import HandlerLoop

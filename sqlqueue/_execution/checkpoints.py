@@ -16,10 +16,10 @@ from sqlqueue._database import database_of, is_temporary
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2, require_v2
 from sqlqueue._driver.states import fence
-from sqlqueue._jobs.outcomes import NotStarted
-from sqlqueue._jobs.own_headers import CHECKPOINT
-from sqlqueue._runs.halting import Halted, halt
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.deliveries.outcomes import NotStarted
+from sqlqueue._model.deliveries.own_headers import CHECKPOINT
+from sqlqueue._model.runs.halting import Halted, halt
+from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue.errors import StaleDelivery
 
 from .run_writes import halt_as_stale, halt_if_stopping, update_own_row, write_when_connected

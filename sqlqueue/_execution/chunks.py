@@ -13,16 +13,16 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any
 
-from sqlqueue._arguments.serialization import RESERVED, from_json
-from sqlqueue._jobs.chunked import significant_headers
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Reason, one_line
-from sqlqueue._jobs.faults import RETRY_DELAY, fault_of, retry_for_free
-from sqlqueue._jobs.findings import Fault
-from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._runs.handler_run import HandlerRun, Host
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.arguments.serialization import RESERVED, from_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, fail_if_too_late
+from sqlqueue._model.faults import RETRY_DELAY, fault_of, retry_for_free
+from sqlqueue._model.jobs.chunked import significant_headers
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.handler_run import HandlerRun, Host
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import Reason, one_line
 from sqlqueue._waiting.gate import Key, lines_of
 
 __all__ = ["into_runs", "run_chunk"]

@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
 
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 
 from .blocking_calls import BlockingCalls
 from .lifespan import Lifespan, LifespanFactory

@@ -12,29 +12,29 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any, NoReturn, Protocol
 
-from sqlqueue._arguments.encryption import MissingKey, TamperedValue
-from sqlqueue._arguments.serialization import RESERVED, to_json
-from sqlqueue._arguments.task_payloads import task_entry
 from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._finished.recording import encode_result
-from sqlqueue._jobs.chunked import ChunkedJob, ItemOutcomes
-from sqlqueue._jobs.context import CallNext, JobContext, Layer, context_of, make_current
-from sqlqueue._jobs.faults import blame, judge_undecrypted
-from sqlqueue._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
-from sqlqueue._jobs.outcomes import RETURNED, Discard, Release
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.signature import Signature
-from sqlqueue._jobs.tasks import Interrupted, Task
 from sqlqueue._lifecycle.in_handler import complete_in_handler
+from sqlqueue._model.arguments.encryption import MissingKey, TamperedValue
+from sqlqueue._model.arguments.serialization import RESERVED, to_json
+from sqlqueue._model.arguments.signature import Signature
+from sqlqueue._model.arguments.task_payloads import task_entry
+from sqlqueue._model.deliveries.outcomes import RETURNED, Discard, Release
+from sqlqueue._model.faults import blame, judge_undecrypted
+from sqlqueue._model.jobs.chunked import ChunkedJob, ItemOutcomes
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.tasks import Interrupted, Task
+from sqlqueue._model.runs.collaborators import BlockingCaller
+from sqlqueue._model.runs.context import CallNext, JobContext, Layer, context_of, make_current
+from sqlqueue._model.runs.halting import Halted
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.runs.middleware import raise_grouped_outcome, raise_outcome, wrap
+from sqlqueue._model.telemetry import tracing
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue._producer.run_sessions import sessions_of
-from sqlqueue._runs.collaborators import BlockingCaller
-from sqlqueue._runs.halting import Halted
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry import tracing
 from sqlqueue.errors import JobTimeout
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import free_key_at_start

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._patches.session_scopes import registered
 
 from .greenlets import await_only

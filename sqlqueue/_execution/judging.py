@@ -11,12 +11,10 @@ from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
 from sqlqueue._database.errors import is_lack_of_connection
-from sqlqueue._jobs.backoff import InvalidDelay, read_delay
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Failure, Reason, chain, is_one_of, one_line
-from sqlqueue._jobs.faults import blame, retry_for_free, use_attempt
-from sqlqueue._jobs.findings import EXCUSED, Fault
-from sqlqueue._jobs.outcomes import (
+from sqlqueue._model.deliveries.backoff import InvalidDelay, read_delay
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.findings import EXCUSED, Fault
+from sqlqueue._model.deliveries.outcomes import (
     DONE,
     Discard,
     Fail,
@@ -31,11 +29,13 @@ from sqlqueue._jobs.outcomes import (
     cause_of,
     fail_if_too_late,
 )
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.wording import duration_text
-from sqlqueue._runs.halting import Halted
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.faults import blame, retry_for_free, use_attempt
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.halting import Halted
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import Failure, Reason, chain, is_one_of, one_line
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import JobTimeout, StaleDelivery
 
 from .steps.history import StepFailed

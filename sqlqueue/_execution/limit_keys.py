@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from sqlqueue._jobs.context import context_of, make_current
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.throttles import Throttle
-from sqlqueue._runs.handler_run import HandlerRun, Host
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.context import context_of, make_current
+from sqlqueue._model.runs.handler_run import HandlerRun, Host
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import Throttling
 

@@ -10,9 +10,9 @@ from sqlalchemy.exc import OperationalError
 
 from sqlqueue._database import ErrorKind, kind_of
 from sqlqueue._database.errors import is_busy_database
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._runs.held_job import CANCELLED
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.held_job import CANCELLED
 
 __all__ = ["Patience"]
 

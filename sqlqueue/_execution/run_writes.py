@@ -14,11 +14,11 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue._database.errors import is_lack_of_connection
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.own_row import update_row
-from sqlqueue._jobs.failure import chain
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._jobs.outcomes import Release
-from sqlqueue._runs.halting import Halted, halt
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.deliveries.outcomes import Release
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.runs.halting import Halted, halt
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.text.failure import chain
 
 __all__ = [
     "halt_as_stale",

@@ -19,13 +19,13 @@ from functools import partial
 from sqlalchemy import Pool, event
 
 from sqlqueue._database.connections.invalidation import release_locks
-from sqlqueue._jobs.failure import forget_variables, shortened
-from sqlqueue._jobs.faults import SETUP_RETRY_DELAY
-from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status, cause_of
-from sqlqueue._jobs.own_headers import CHECKPOINT
-from sqlqueue._runs.collaborators import BlockingCaller
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._telemetry.tracing import REPORT_SECONDS
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, cause_of
+from sqlqueue._model.deliveries.own_headers import CHECKPOINT
+from sqlqueue._model.faults import SETUP_RETRY_DELAY
+from sqlqueue._model.runs.collaborators import BlockingCaller
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.telemetry.tracing import REPORT_SECONDS
+from sqlqueue._model.text.failure import forget_variables, shortened
 
 from .checkpoints import load_cursor
 from .event_loop import HandlerLoop, is_cancelled_with_host

@@ -19,15 +19,15 @@ from itertools import islice
 from types import FrameType
 from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 
-from sqlqueue._jobs.wording import duration_text
-from sqlqueue._telemetry.logs import log
-from sqlqueue._telemetry.tracing import untraced
+from sqlqueue._model.logs import log
+from sqlqueue._model.telemetry.tracing import untraced
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import JobTimeout
 
 from .fragile_code import is_fragile
 
 if TYPE_CHECKING:
-    from sqlqueue._jobs.delivery import Delivery
+    from sqlqueue._model.deliveries.delivery import Delivery
 
 __all__ = [
     "BUSY_PAUSE",

@@ -27,14 +27,14 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._database.shards import has_row, leads_elsewhere
 from sqlqueue._driver.own_row import lock_deliveries, lock_delivery
 from sqlqueue._driver.states import was_claimed_with
-from sqlqueue._jobs.failure import chain
-from sqlqueue._jobs.findings import Fault
-from sqlqueue._jobs.outcomes import NotStarted
 from sqlqueue._lifecycle.in_handler import needs_lock
-from sqlqueue._runs.collaborators import BlockingCaller
-from sqlqueue._runs.handler_run import HandlerRun, Store
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.outcomes import NotStarted
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.collaborators import BlockingCaller
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import chain
 from sqlqueue.errors import NotTransactional, StaleDelivery
 
 from .early_commits import refusing_commits

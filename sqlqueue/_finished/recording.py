@@ -11,19 +11,19 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.encryption import is_encrypted
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import HIDDEN, RESERVED, from_json, to_json, without_reserved, write_value
-from sqlqueue._arguments.task_payloads import kept_entry, task_entry
 from sqlqueue._database import Database, after, database_of, microseconds
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
 from sqlqueue._driver.states import leased_by
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.signature import Signature
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.arguments.encryption import is_encrypted
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import HIDDEN, RESERVED, from_json, to_json, without_reserved, write_value
+from sqlqueue._model.arguments.signature import Signature
+from sqlqueue._model.arguments.task_payloads import kept_entry, task_entry
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.logs import log
 from sqlqueue.errors import ArgumentError, SqlQueueError
 
 __all__ = ["encode_result", "record_finished", "redacted"]

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of, in_groups, now
 from sqlqueue._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
 from sqlqueue._database.versions import has_v2, require_v2
-from sqlqueue._jobs.outcomes import Status
+from sqlqueue._model.deliveries.outcomes import Status
 
 from .histogram import Histogram
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.outcomes import Status
+from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._steps.children import BATCH_PREFIX
 from sqlqueue._workflows.batches import delete_finished, erase_success, lift_stop, mark_cancelled
 from sqlqueue._workflows.counts import Change, append_changes, count_endings, fold, missing_members

@@ -10,17 +10,17 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json
-from sqlqueue._arguments.task_payloads import PREFIX
 from sqlqueue._database import database_of, has_steps, now
 from sqlqueue._database.controls import CANCEL, set_control
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_unstarted, reservation_columns
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Failure, Reason
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.own_headers import CHILD, REPLACES, STEPS
-from sqlqueue._runs.held_job import CANCELLED
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.arguments.task_payloads import PREFIX
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.deliveries.own_headers import CHILD, REPLACES, STEPS
+from sqlqueue._model.runs.held_job import CANCELLED
+from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue._steps.children import open_joins
 from sqlqueue._waiting.holds import start_hold
 from sqlqueue._workflows.batches import mark_stopped

@@ -15,8 +15,8 @@ from sqlqueue._database import database_of
 from sqlqueue._database.dialects.turnstile import note_locked
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import is_unstarted
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._unique.freeing import FreedKeys
 from sqlqueue._unique.taking import KEY_ROUNDS
 

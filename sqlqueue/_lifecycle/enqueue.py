@@ -16,8 +16,8 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.insert import insert_job, insert_jobs
-from sqlqueue._jobs.job import BoundJob, Pushed
-from sqlqueue._jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
 from sqlqueue._unique.taking import KeyPolicy, own_keys
 from sqlqueue._workflows.batches import insert_batch, set_total
 from sqlqueue._workflows.counts import fold

@@ -9,12 +9,12 @@ from contextlib import suppress
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import Database, by_primary_key, database_of
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.edit import store_json
-from sqlqueue._jobs.findings import NO_FINDINGS, Findings
-from sqlqueue._jobs.own_headers import FINDINGS
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.findings import NO_FINDINGS, Findings
+from sqlqueue._model.deliveries.own_headers import FINDINGS
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["store_findings"]

@@ -13,15 +13,15 @@ from typing import Any, cast
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import RESERVED, from_json
-from sqlqueue._arguments.task_payloads import ended, open_entry
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Reason, one_line
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.options import PushOptions
-from sqlqueue._jobs.outcomes import Status
+from sqlqueue._model.arguments.serialization import RESERVED, from_json
+from sqlqueue._model.arguments.task_payloads import ended, open_entry
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.options import PushOptions
+from sqlqueue._model.text.failure import Reason, one_line
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["NOTICE_NAMES", "notice_jobs", "notice_of"]

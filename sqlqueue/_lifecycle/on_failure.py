@@ -9,14 +9,14 @@ from contextlib import suppress
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json
-from sqlqueue._arguments.task_payloads import ended, task_entry
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.arguments.task_payloads import ended, task_entry
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["failure_jobs"]

@@ -15,9 +15,9 @@ from sqlqueue._database import database_of, has_steps, now, wake_workers
 from sqlqueue._database.schema import LATEST, Query, Tables, built_once
 from sqlqueue._database.versions import has_v3
 from sqlqueue._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
-from sqlqueue._jobs.findings import NO_FINDINGS
-from sqlqueue._jobs.own_headers import FINDINGS
-from sqlqueue._jobs.stored_keys import fair_key_in, fair_prefix
+from sqlqueue._model.deliveries.findings import NO_FINDINGS
+from sqlqueue._model.deliveries.own_headers import FINDINGS
+from sqlqueue._model.jobs.stored_keys import fair_key_in, fair_prefix
 from sqlqueue._steps.children import open_joins
 from sqlqueue._steps.forgetting import forget_backoffs
 from sqlqueue._steps.records import delete_steps

@@ -11,13 +11,13 @@ from datetime import timedelta
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.task_payloads import open_entry
 from sqlqueue._database import Database, after, database_of, in_groups, microseconds, now
 from sqlqueue._database.controls import TERMINATE, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Failure, Reason
-from sqlqueue._jobs.stored_keys import shared_key
+from sqlqueue._model.arguments.task_payloads import open_entry
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.text.failure import Failure, Reason
 
 __all__ = ["REVOKED", "find_revoked", "keys_in_entry", "revocation_key", "revocation_keys", "revoke", "revoked_among"]
 

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import wake_workers
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.edit import rewrite_task
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.outcomes import Rewrite
-from sqlqueue._jobs.own_headers import TIMEOUT
-from sqlqueue._jobs.stored_keys import fair_key_in, fair_prefix
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Rewrite
+from sqlqueue._model.deliveries.own_headers import TIMEOUT
+from sqlqueue._model.jobs.stored_keys import fair_key_in, fair_prefix
 
 __all__ = ["rewrite_rows"]
 

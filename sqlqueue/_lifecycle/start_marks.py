@@ -17,7 +17,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.settle import mark_started
-from sqlqueue._jobs.delivery import Delivery
+from sqlqueue._model.deliveries.delivery import Delivery
 
 from .revoking import find_revoked, revocation_keys
 

@@ -17,13 +17,13 @@ from sqlqueue._driver.failed import copy_to_failed
 from sqlqueue._driver.settle import complete, delete_jobs
 from sqlqueue._finished.attempts import append_errors
 from sqlqueue._finished.recording import record_finished
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Failure, Reason
-from sqlqueue._jobs.grace import Grace, cautious_grace
-from sqlqueue._jobs.outcomes import DONE, Status
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.workflows import Workflow
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.outcomes import DONE, Status
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.workflows import Workflow
+from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue._steps.children import record_children
 from sqlqueue._steps.records import delete_steps
 from sqlqueue._unique.freeing import FreedKeys, free_keys, return_keys

@@ -21,9 +21,9 @@ from sqlqueue._driver.insert import (
     replace_job,
     row_values,
 )
-from sqlqueue._jobs.job import BoundJob, Pushed
-from sqlqueue._jobs.stored_keys import Spellings, stored_order
-from sqlqueue._jobs.workflows import STANDALONE, Membership
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.stored_keys import Spellings, stored_order
+from sqlqueue._model.jobs.workflows import STANDALONE, Membership
 from sqlqueue._unique.taking import (
     UNTIL_STARTED,
     KeyOwner,

@@ -17,7 +17,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._jobs.context import current_run
+from sqlqueue._model.runs.context import current_run
 
 from .pools import KEPT_AT, PING_AFTER_IDLE, SharingPool, ShrinkingPool
 

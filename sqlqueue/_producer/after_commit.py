@@ -19,8 +19,8 @@ from sqlalchemy.orm import Session, SessionTransaction
 
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.outcomes import Discard
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.outcomes import Discard
+from sqlqueue._model.logs import log
 
 __all__ = [
     "ON_BEGIN",

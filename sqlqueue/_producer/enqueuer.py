@@ -18,10 +18,10 @@ from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
 from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
-from sqlqueue._jobs.context import current_run
-from sqlqueue._jobs.job import BoundJob, Pushable, Pushed
-from sqlqueue._jobs.wording import type_name
-from sqlqueue._jobs.workflows import Workflow, shards_in, with_shard
+from sqlqueue._model.jobs.job import BoundJob, Pushable, Pushed
+from sqlqueue._model.jobs.workflows import Workflow, shards_in, with_shard
+from sqlqueue._model.runs.context import current_run
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._patches.sessions import mark_closed_sessions
 from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 

@@ -16,8 +16,8 @@ from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util.concurrency import in_greenlet
 
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.logs import log
 
 from .after_commit import OpenTransaction
 

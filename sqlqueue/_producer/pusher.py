@@ -16,10 +16,6 @@ import sqlalchemy as sa
 from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementError
 from sqlalchemy.orm import Session, scoped_session
 
-from sqlqueue._arguments.annotations import is_event_class
-from sqlqueue._arguments.encryption import is_encrypted
-from sqlqueue._arguments.models import write_with_models
-from sqlqueue._arguments.serialization import encode_untyped, from_json, read_value, to_json
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.connections.sessions import check_async, check_session, producer_connection
@@ -27,26 +23,38 @@ from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.shards import find_shard
 from sqlqueue._database.versions import require_v3, require_v4
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.context import current_run
-from sqlqueue._jobs.headers import Headers
-from sqlqueue._jobs.job import NOTHING, BoundJob, Pushed
-from sqlqueue._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
-from sqlqueue._jobs.own_headers import CLOCK_OFFSET, without_own_headers
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.session_types import AnySession
-from sqlqueue._jobs.steps import check_step_name
-from sqlqueue._jobs.stored_keys import former_once_key, stored_once_key
-from sqlqueue._jobs.wording import type_name
-from sqlqueue._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starting, with_headers, with_shard
 from sqlqueue._lifecycle.deleting import delete_job
 from sqlqueue._lifecycle.enqueue import Written, enqueue
 from sqlqueue._lifecycle.suspensions import wake_receiver
+from sqlqueue._model.arguments.annotations import is_event_class
+from sqlqueue._model.arguments.encryption import is_encrypted
+from sqlqueue._model.arguments.models import write_with_models
+from sqlqueue._model.arguments.serialization import encode_untyped, from_json, read_value, to_json
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.deliveries.own_headers import CLOCK_OFFSET, without_own_headers
+from sqlqueue._model.jobs.headers import Headers
+from sqlqueue._model.jobs.job import NOTHING, BoundJob, Pushed
+from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.stored_keys import former_once_key, stored_once_key
+from sqlqueue._model.jobs.workflows import (
+    Workflow,
+    jobs_in,
+    replace_jobs,
+    shards_in,
+    starting,
+    with_headers,
+    with_shard,
+)
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.context import current_run
+from sqlqueue._model.runs.steps import check_step_name
+from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.telemetry import tracing
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._steps.mailboxes import post_value
 from sqlqueue._steps.signals import Answer, send_signal
-from sqlqueue._telemetry import tracing
-from sqlqueue._telemetry.event_bus import Listeners
-from sqlqueue._telemetry.logs import log
 from sqlqueue._unique.taking import take_once, taken_among
 from sqlqueue._workflows.chains import check_stored_size
 from sqlqueue._workflows.counts import Change, append_changes
@@ -66,7 +74,7 @@ from .enqueuer import Enqueuer
 from .late_pushes import refuse_if_ended
 
 if TYPE_CHECKING:
-    from sqlqueue._jobs.session_types import AnyAsyncSession
+    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Interceptor", "Pusher", "Recipient", "SizedJob", "writing_arguments"]
 

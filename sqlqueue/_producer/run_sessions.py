@@ -18,9 +18,9 @@ from sqlalchemy.orm import Session
 
 from sqlqueue._database.connections import zope
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.outcomes import Discard
-from sqlqueue._jobs.steps import current_step
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.deliveries.outcomes import Discard
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import current_step
 from sqlqueue.errors import NotTransactional
 
 from .after_commit import OpenTransaction, open_transaction

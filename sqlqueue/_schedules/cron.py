@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from sqlqueue._jobs.parsing import MONTHS, tidy
+from sqlqueue._model.text.parsing import MONTHS, tidy
 from sqlqueue.errors import OptionError
 
 __all__ = ["DAYS", "normalize", "split_timezone", "surprises"]

@@ -13,10 +13,10 @@ from copy import copy
 from datetime import tzinfo
 from types import FrameType
 
-from sqlqueue._jobs.options import NO_PUSH_OPTIONS
-from sqlqueue._jobs.workflows import jobs_in
+from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._model.jobs.workflows import jobs_in
+from sqlqueue._model.logs import warn
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._telemetry.logs import warn
 from sqlqueue.errors import RegistrationError
 
 from .rules import shown_rule

@@ -17,10 +17,10 @@ import sqlalchemy as sa
 
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.job import BoundJob, Pushed
-from sqlqueue._jobs.workflows import Batch, Chain, Workflow, starting, with_headers
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.workflows import Batch, Chain, Workflow, starting, with_headers
+from sqlqueue._model.logs import log
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._telemetry.logs import log
 
 from .planning import PAUSED, Plan, Skip
 

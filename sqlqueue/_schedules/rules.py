@@ -12,10 +12,10 @@ from functools import lru_cache
 
 from cronsim import CronSim, CronSimError
 
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.parsing import parse_duration, parse_timezone
-from sqlqueue._jobs.wording import type_name
-from sqlqueue._telemetry.logs import warn
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.logs import warn
+from sqlqueue._model.text.parsing import parse_duration, parse_timezone
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import OptionError
 
 from .cron import DAYS, normalize, split_timezone, surprises

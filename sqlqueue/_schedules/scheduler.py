@@ -15,8 +15,8 @@ import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
 from sqlqueue.errors import LockTimeout
 
 from .declared import DeclaredSchedules

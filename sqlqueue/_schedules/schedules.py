@@ -17,12 +17,12 @@ import sqlalchemy as sa
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query
 from sqlqueue._database.versions import has_v2, require_v2
-from sqlqueue._jobs.job import Pushed
-from sqlqueue._jobs.options import JOB_NAME, check_integer, check_job_name
-from sqlqueue._jobs.parsing import parse_timezone
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.session_types import AnySession
-from sqlqueue._jobs.workflows import Workflow, jobs_in, shards_in
+from sqlqueue._model.jobs.job import Pushed
+from sqlqueue._model.jobs.options import JOB_NAME, check_integer, check_job_name
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.workflows import Workflow, jobs_in, shards_in
+from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.text.parsing import parse_timezone
 from sqlqueue._producer.pusher import Pusher, writing_arguments
 from sqlqueue.errors import OptionError
 
@@ -44,7 +44,7 @@ from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 from .wrong_clock import reset_if_ahead
 
 if TYPE_CHECKING:
-    from sqlqueue._jobs.session_types import AnyAsyncSession
+    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Schedules"]
 

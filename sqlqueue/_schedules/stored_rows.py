@@ -21,10 +21,10 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
 from sqlqueue._database.versions import has_v2
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.messages import BoundMessage
-from sqlqueue._jobs.options import Key, check_job_name
-from sqlqueue._jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.messages import BoundMessage
+from sqlqueue._model.jobs.options import Key, check_job_name
+from sqlqueue._model.jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import ArgumentError, OptionError
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from typing import Any, Protocol, runtime_checkable
 
-from sqlqueue._jobs.options import check_job_name
-from sqlqueue._jobs.workflows import Workflow, checked_part, jobs_in
+from sqlqueue._model.jobs.options import check_job_name
+from sqlqueue._model.jobs.workflows import Workflow, checked_part, jobs_in
 from sqlqueue.errors import OptionError
 
 from .rules import Rule, cron_rule, interval_rule

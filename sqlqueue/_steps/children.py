@@ -14,10 +14,10 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of, in_groups
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import one_line
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import one_line
 
 from .records import DONE, FAILED, WAITING, Step
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._database import has_steps, in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 
 __all__ = ["joins_of", "queued_below", "queued_descendants", "read_level"]
 

@@ -14,14 +14,14 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import to_json
 from sqlqueue._database import database_of, table_name
 from sqlqueue._database.cursors import count_changed, fetch_all, for_driver
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.own_row import UPDATE_FOR_STEP, UPDATE_FOR_STEPS
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.own_headers import STEPS
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.arguments.serialization import to_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.own_headers import STEPS
+from sqlqueue._model.runs.steps import Kind
 
 from .records import DONE, Step
 from .signals import stored_name

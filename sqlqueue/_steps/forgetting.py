@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 
 from .records import DONE, OUTLASTED, RETURNED, TIMED_OUT, WAITING, delete_rows, split_name
 from .signals import forget_waits

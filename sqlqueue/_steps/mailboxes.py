@@ -16,7 +16,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import after, in_groups, microseconds, now
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue.errors import StepError
 
 from . import records

@@ -17,12 +17,12 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import TYPED_PREFIX
 from sqlqueue._database import database_of, has_steps, in_groups, now, table_name
 from sqlqueue._database.cursors import fetch_all, for_driver
 from sqlqueue._database.schema import Query, Tables, built_once, in_utc
 from sqlqueue._database.versions import has_v4
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.arguments.serialization import TYPED_PREFIX
+from sqlqueue._model.runs.steps import Kind
 
 from .signals import forget_waits, read_name, stored_name
 

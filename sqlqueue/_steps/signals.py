@@ -21,8 +21,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue._database import Database, after, before, database_of, in_groups, lock_or_insert, microseconds, now
 from sqlqueue._database.errors import is_lock_timeout
 from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.stored_keys import stored_order
+from sqlqueue._model.jobs.stored_keys import stored_order
+from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import StepError
 
 __all__ = [

@@ -13,19 +13,19 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from sqlqueue._arguments.serialization import from_json, to_json
-from sqlqueue._arguments.task_payloads import StoredTask, task_entry, write_task
 from sqlqueue._database import DATABASE_ERRORS, database_of, kind_of
 from sqlqueue._execution.patience import Patience
-from sqlqueue._jobs.context import current_run
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._jobs.job import BoundJob, Pushed
-from sqlqueue._jobs.options import PushOptions, check_shard_name, read_options
-from sqlqueue._jobs.outcomes import Resent, Rewrite, Status
-from sqlqueue._jobs.session_types import AnySession
-from sqlqueue._jobs.tasks import Library, Task, may_shift_arguments
-from sqlqueue._jobs.wording import type_name
 from sqlqueue._lifecycle.notices import NOTICE_NAMES, notice_of
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.arguments.task_payloads import StoredTask, task_entry, write_task
+from sqlqueue._model.deliveries.outcomes import Resent, Rewrite, Status
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.options import PushOptions, check_shard_name, read_options
+from sqlqueue._model.jobs.tasks import Library, Task, may_shift_arguments
+from sqlqueue._model.runs.context import current_run
+from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._producer.pusher import Pusher, SizedJob
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import ArgumentError, LockTimeout, OptionError, RegistrationError

@@ -16,21 +16,21 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.encryption import MissingKey
-from sqlqueue._arguments.serialization import from_json
-from sqlqueue._arguments.task_payloads import PREFIX, StoredTask, read_task
 from sqlqueue._database import database_of, now
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_parked
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.failure import Failure, Reason
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.task_ids import made_up_id
-from sqlqueue._jobs.tasks import ADAPTER_JOBS, Task
 from sqlqueue._lifecycle.cancelling import ending_of, reading
 from sqlqueue._lifecycle.notices import NOTICE_NAMES
 from sqlqueue._lifecycle.revoking import REVOKED, keys_in_entry, revoked_among
 from sqlqueue._lifecycle.transition import Transition
+from sqlqueue._model.arguments.encryption import MissingKey
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.arguments.task_payloads import PREFIX, StoredTask, read_task
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.task_ids import made_up_id
+from sqlqueue._model.jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import ArgumentError
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple, Protocol
 
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs.tasks import Library
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.jobs.tasks import Library
+from sqlqueue._model.logs import log
 from sqlqueue.errors import SqlQueueError
 
 __all__ = ["BrokerError", "Left", "MovingLibrary", "OtherBroker", "Report", "Unmovable", "WaitingTask"]

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 
-from sqlqueue._arguments.task_payloads import StoredTask
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._driver.failed import failed_tokens
-from sqlqueue._jobs.context import current_run
-from sqlqueue._jobs.outcomes import Resent
-from sqlqueue._jobs.task_ids import made_up_id
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.deliveries.outcomes import Resent
+from sqlqueue._model.jobs.task_ids import made_up_id
+from sqlqueue._model.runs.context import current_run
+from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["Shared", "TaskRun", "current_task"]
 

@@ -10,7 +10,7 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from sqlqueue._jobs.options import JOB_NAME
+from sqlqueue._model.jobs.options import JOB_NAME
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["job_name", "not_json", "parse", "unparse"]

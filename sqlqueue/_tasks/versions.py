@@ -4,7 +4,7 @@ The versions of Celery and Dramatiq that the adapters were tested with. Both rel
 
 from __future__ import annotations
 
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 
 __all__ = ["warn_if_untested"]
 

@@ -21,7 +21,7 @@ from sqlqueue._database.dialects.turnstile import Turnstile, turnstile_for
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.insert import read_old_job
 from sqlqueue._driver.states import is_unstarted
-from sqlqueue._jobs.options import PushOptions
+from sqlqueue._model.jobs.options import PushOptions
 from sqlqueue.errors import LockTimeout
 
 __all__ = [

@@ -14,10 +14,10 @@ import sqlalchemy as sa
 from sqlqueue._database import wake_workers
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.wait import mark_abandoned, park, unpark
-from sqlqueue._jobs.delivery import Delivery, Limit
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
-from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._model.deliveries.delivery import Delivery, Limit
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.throttles import Throttle
 
 from .gate import Gate, Key, keys_of
 from .gates import GATES

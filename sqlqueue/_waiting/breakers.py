@@ -10,7 +10,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
 
 from .throttle_rows import CLOSED, Pace, lock_state, pace_key, set_state, update_pace
 

@@ -13,9 +13,9 @@ import sqlalchemy as sa
 
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Query, Tables
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
 from .journal import Journal
 from .pacer import Pacer

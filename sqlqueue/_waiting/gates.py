@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import WAIT_PREFIX
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.grace import Grace
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.grace import Grace
 
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlqueue._database import Database, database_of, in_groups, now
 from sqlqueue._database.controls import set_control
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.grace import Grace
+from sqlqueue._model.deliveries.grace import Grace
 
 from .journal import OWNER
 

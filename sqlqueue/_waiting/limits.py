@@ -17,10 +17,10 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
-from sqlqueue._jobs.backoff import MAX_DELAY
-from sqlqueue._jobs.delivery import Delivery, Limit
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.backoff import MAX_DELAY
+from sqlqueue._model.deliveries.delivery import Delivery, Limit
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
 from .gate import LIMIT, Blocker, Gate
 from .holds import current_holds

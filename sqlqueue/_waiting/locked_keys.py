@@ -22,7 +22,7 @@ from sqlqueue._database import database_of, in_groups
 from sqlqueue._database.errors import is_lock_timeout
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.sockets import SILENCE
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 
 from .gate import Key
 from .gates import GATES

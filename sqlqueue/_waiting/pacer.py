@@ -15,8 +15,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from datetime import timedelta
 from typing import NamedTuple
 
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.jobs.registry import Registry
 
 from .pacing import PATIENCE, LastRound, Timing
 from .permits import AHEAD_OF_WAITERS

@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 from typing import NamedTuple
 
-from sqlqueue._jobs.throttles import BREAKER, Throttle
+from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
 
 from .permits import first_permit
 from .throttle_rows import Pace

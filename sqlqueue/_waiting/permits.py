@@ -19,8 +19,8 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.throttles import RATE, Throttle
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.throttles import RATE, Throttle
 
 from .journal import OWNER, Journal
 from .snapshots import SnapshotWatch

@@ -15,10 +15,10 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.runs.steps import Kind
 
 from .gate import Blocker, Gate
 from .holds import current_holds

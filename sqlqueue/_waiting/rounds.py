@@ -16,7 +16,7 @@ from sqlqueue._database import Database, by_primary_key, database_of, in_groups,
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import has_lease, is_parked, waits_for
-from sqlqueue._jobs.throttles import Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
 
 from .pacer import Alarm, Pacer, ServedQueues
 from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Step, Woken, next_step, seconds_to_wait

@@ -12,10 +12,10 @@ import sqlalchemy as sa
 from sqlqueue._database import in_groups
 from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
-from sqlqueue._jobs.throttles import BREAKER, Throttle
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
 
 from .gate import Blocker, Gate
 from .journal import IDLE_SECONDS

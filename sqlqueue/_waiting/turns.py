@@ -36,9 +36,9 @@ from sqlqueue._database import (
 )
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, waits_for
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
-from sqlqueue._jobs.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
 from .gate import TURN, Blocker, Gate
 from .holds import current_holds

@@ -17,7 +17,7 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._database.versions import has_fair_keys
 from sqlqueue._driver.claim_filter import key_range
 from sqlqueue._driver.states import is_parked, waits_for
-from sqlqueue._jobs.delivery import Limit
+from sqlqueue._model.deliveries.delivery import Limit
 
 __all__ = [
     "KEYLESS",

@@ -16,8 +16,8 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import PARKED
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.endings import Ending
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.endings import Ending
 
 from .limit_rows import HAS_WAITING, LOCK, locking_limits
 from .waiters import KEYLESS, first_waiters, rank_of, waiter_key

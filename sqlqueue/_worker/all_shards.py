@@ -13,8 +13,8 @@ from contextvars import copy_context
 
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.lifespan import LifespanFactory
-from sqlqueue._telemetry.logs import log, logged_shard
-from sqlqueue._telemetry.tracing import untraced
+from sqlqueue._model.logs import log, logged_shard
+from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue.errors import UnusableDatabase
 
 from .main_thread import MainThread

@@ -14,9 +14,9 @@ from typing import TypeAlias
 from sqlqueue._execution.event_loop import HandlerLoop, current_task_canceller
 from sqlqueue._execution.runner import Application, run_delivery_async
 from sqlqueue._execution.timeouts import Timeouts
-from sqlqueue._jobs.outcomes import RETURNED, Outcome
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.held_job import HeldJob
 
 from .policy.claiming import MAX_WAIT
 from .settings import Settings

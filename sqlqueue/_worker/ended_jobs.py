@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import math
 
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.runs.held_job import HeldJob
 
 from .wakeups import Wakeup
 

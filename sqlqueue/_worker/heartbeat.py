@@ -17,7 +17,7 @@ from sqlqueue._admin.workers import (
 )
 from sqlqueue._database.connections.watching import abandoned_marks
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.jobs.registry import Registry
 
 from .change_listener import ChangeListener
 from .in_flight import InFlight

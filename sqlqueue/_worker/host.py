@@ -13,11 +13,11 @@ from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import Timeouts
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.runs.handler_run import HandlerRun, Host
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
-from sqlqueue._runs.handler_run import HandlerRun, Host
-from sqlqueue._runs.held_job import HeldJob
 
 from .async_jobs import AsyncJobs, End
 from .isolation.loading import QueueLoader

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._admin.workers import Idle, set_idle
 from sqlqueue._database import DATABASE_ERRORS, first_line
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 
 from .settings import Settings
 

@@ -12,8 +12,8 @@ from sqlqueue._consumer.deliveries import LOCKED_ROW_PAUSE
 from sqlqueue._consumer.held_leases import Notes, renew_leases
 from sqlqueue._database import DATABASE_ERRORS, first_line, in_groups
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._runs.held_job import HeldJob, Progress
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.held_job import HeldJob, Progress
 
 from .in_flight import InFlight
 from .outages import OutageMonitor

@@ -11,8 +11,8 @@ import threading
 import time
 from collections.abc import Iterator
 
-from sqlqueue._telemetry.logs import log
-from sqlqueue._telemetry.tracing import flush_before_exit
+from sqlqueue._model.logs import log
+from sqlqueue._model.telemetry.tracing import flush_before_exit
 
 from .policy.shutdown import GRACE
 

@@ -12,8 +12,8 @@ from typing import Literal, NamedTuple, TypeAlias
 from sqlqueue._database import ErrorKind, first_line, kind_of
 from sqlqueue._database.advice import unusable
 from sqlqueue._database.errors import is_lack_of_connection
-from sqlqueue._jobs.wording import duration_text
-from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["LONGEST_OUTAGE", "UNHEALTHY_AFTER", "OutageMonitor"]

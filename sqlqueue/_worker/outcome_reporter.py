@@ -8,14 +8,14 @@ import logging
 from dataclasses import dataclass, replace
 
 from sqlqueue._consumer.settlements import Results
-from sqlqueue._jobs.failure import one_line
-from sqlqueue._jobs.faults import WAIT_REASONS
-from sqlqueue._jobs.findings import Fault
-from sqlqueue._jobs.outcomes import Outcome, Status
-from sqlqueue._runs.held_job import CANCELLED, HeldJob
-from sqlqueue._telemetry.event_bus import Listeners
-from sqlqueue._telemetry.logs import fields_of, job_log, log, log_ended
-from sqlqueue._telemetry.tracing import report_failure
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.outcomes import Outcome, Status
+from sqlqueue._model.faults import WAIT_REASONS
+from sqlqueue._model.logs import fields_of, job_log, log, log_ended
+from sqlqueue._model.runs.held_job import CANCELLED, HeldJob
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._model.telemetry.tracing import report_failure
+from sqlqueue._model.text.failure import one_line
 
 from .in_flight import InFlight
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from sqlqueue._database import first_line
-from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 
 from .settings import Environment
 

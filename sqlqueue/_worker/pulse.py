@@ -24,9 +24,9 @@ from sqlqueue._database.controls import list_controls, requests_to_workers
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._database.versions import has_v2
+from sqlqueue._model.logs import log
 from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue._schedules.outlook import Outlook, outlook_columns
-from sqlqueue._telemetry.logs import log
 
 from .policy.fleet import ALONE, Place
 from .settings import Settings

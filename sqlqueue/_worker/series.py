@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from sqlqueue._jobs.outcomes import RETURNED, Status
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.deliveries.outcomes import RETURNED, Status
+from sqlqueue._model.runs.held_job import HeldJob
 
 from .in_flight import InFlight
 from .policy.claiming import MAX_WAIT

@@ -14,12 +14,12 @@ from sqlqueue._admin.workers import HEARTBEAT_SECONDS
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import declared_throttles
-from sqlqueue._jobs.outcomes import Outcome, Status
-from sqlqueue._jobs.tasks import entering
+from sqlqueue._model.deliveries.outcomes import Outcome, Status
+from sqlqueue._model.jobs.tasks import entering
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
-from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.scheduler import Scheduler
-from sqlqueue._telemetry.logs import log
 from sqlqueue._waiting.pacer import Viewpoint
 from sqlqueue._waiting.precedence import QueueOrder
 from sqlqueue.events import WorkerStopping

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue.events import WorkerEvent
 
 from .child_process import Fork

@@ -14,12 +14,12 @@ from typing import TypeAlias
 
 from sqlqueue._consumer.settlements import Results
 from sqlqueue._execution.chunks import into_runs, run_chunk
-from sqlqueue._jobs.outcomes import RETURNED, Outcome
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.event_bus import Listeners
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue.events import JobProcessing
 
 from .ended_jobs import EndedJobs

@@ -10,11 +10,11 @@ from functools import partial
 
 from sqlqueue._database import DATABASE_ERRORS, first_line
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status
 from sqlqueue._lifecycle.start_marks import mark_all, mark_each
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.held_job import HeldJob
 
 __all__ = ["StartMarker"]
 

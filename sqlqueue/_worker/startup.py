@@ -24,12 +24,12 @@ from sqlqueue._database.shards import leads_elsewhere
 from sqlqueue._database.versions import HOW_TO_MIGRATE, table_version
 from sqlqueue._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
 from sqlqueue._execution.handler_sessions import is_async_type
-from sqlqueue._jobs.job import Job
-from sqlqueue._jobs.options import NO_PUSH_OPTIONS
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue._model.jobs.job import Job
+from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.tasks import ADAPTER_JOBS, Task
+from sqlqueue._model.logs import log
 from sqlqueue._schedules.declared import DeclaredSchedules
-from sqlqueue._telemetry.logs import log
 from sqlqueue._version import __version__
 from sqlqueue.errors import NotTransactional, OptionError, UnusableDatabase
 from sqlqueue.events import WorkerStarting

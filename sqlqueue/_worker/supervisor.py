@@ -19,12 +19,12 @@ from sqlqueue._database.connections.connecting import check_copying
 from sqlqueue._database.connections.quota import ConnectionQuota, Urgency, within_quota
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.loop_pools import use_separate_pools
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.tasks import entering
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.jobs.tasks import entering
+from sqlqueue._model.logs import log, logged_shard
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._queue import QueueParts
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.logs import log, logged_shard
-from sqlqueue._telemetry.tracing import untraced
 from sqlqueue.events import WorkerInterrupted, WorkerStopping
 
 from .host import WorkerHost

@@ -21,8 +21,8 @@ from sqlqueue._database.dialects.lock_waits import lock_waits
 from sqlqueue._database.dialects.server_sessions import ServerSession, end_session, sessions_of
 from sqlqueue._database.heartbeats import overdue_workers
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._jobs.grace import Grace
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.logs import log
 
 from .held_up_work import HeldUpWork
 from .outages import UNHEALTHY_AFTER

@@ -22,13 +22,13 @@ from typing import Any
 from sqlqueue._consumer.consumer import host_name
 from sqlqueue._consumer.deliveries import check_lease, check_queues, check_weights
 from sqlqueue._execution.blocking_calls import BlockingCalls
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.options import check_integer
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.jobs.tasks import Process, entering
+from sqlqueue._model.logs import log, logged_shard
+from sqlqueue._model.telemetry.tracing import flush_before_exit, untraced
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._telemetry.logs import log, logged_shard
-from sqlqueue._telemetry.tracing import flush_before_exit, untraced
 from sqlqueue.errors import OptionError, RegistrationError
 
 from .all_shards import AllShards

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, now
 from sqlqueue._database.controls import LAST_BATCH_ID, list_controls, set_control
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.workflows import CALLBACKS, Batch, Membership, pack
+from sqlqueue._model.jobs.workflows import CALLBACKS, Batch, Membership, pack
 
 __all__ = [
     "delete_finished",

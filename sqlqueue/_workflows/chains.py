@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from sqlqueue._database import Database, database_of
 from sqlqueue._database.dialects.postgresql import BY_CTID
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.workflows import CALLBACKS, Batch, Workflow, jobs_in, pack, split, unpack
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.workflows import CALLBACKS, Batch, Workflow, jobs_in, pack, split, unpack
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["check_stored_size", "read_chains"]

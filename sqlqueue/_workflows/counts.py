@@ -16,9 +16,9 @@ import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.own_headers import CALLBACK_OF
-from sqlqueue._jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.deliveries.own_headers import CALLBACK_OF
+from sqlqueue._model.jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
 
 __all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
 

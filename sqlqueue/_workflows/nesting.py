@@ -11,13 +11,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json
 from sqlqueue._database import Database, database_of, in_groups
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._jobs.findings import Findings
-from sqlqueue._jobs.own_headers import CHECKPOINT, FINDINGS, STEPS
-from sqlqueue._jobs.workflows import Workflow, depth_of
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.deliveries.findings import Findings
+from sqlqueue._model.deliveries.own_headers import CHECKPOINT, FINDINGS, STEPS
+from sqlqueue._model.jobs.workflows import Workflow, depth_of
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue.errors import ArgumentError, OptionError
 
 __all__ = ["RETRIED", "Stop", "check_may_add", "stopped_batches", "with_ancestors", "with_descendants"]

@@ -11,9 +11,9 @@ from functools import partial
 from typing import Literal
 
 from celery import Celery
-from sqlqueue._jobs.options import check_queue_name
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.jobs.options import check_queue_name
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._queue import Queue
 from sqlqueue.errors import NotConfigured, OptionError, RegistrationError
 

@@ -13,9 +13,9 @@ from kombu.utils import json as kombu_json
 
 from sqlqueue._admin.records import start_of
 from sqlqueue._admin.worker_descriptions import HealthyWorker
-from sqlqueue._arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
-from sqlqueue._arguments.task_payloads import task_entry
-from sqlqueue._jobs.task_ids import made_up_id
+from sqlqueue._model.arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
+from sqlqueue._model.arguments.task_payloads import task_entry
+from sqlqueue._model.jobs.task_ids import made_up_id
 from sqlqueue._tasks.text import job_name, unparse
 from sqlqueue.errors import ArgumentError
 

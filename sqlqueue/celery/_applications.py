@@ -16,11 +16,11 @@ from celery.app.defaults import DEFAULTS
 from celery.local import Proxy
 
 from celery import Celery, Task
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs.tasks import Process
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.jobs.tasks import Process
+from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.bridge import Bridge
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import OptionError, RegistrationError
 
 from ._library import CeleryLibrary

@@ -13,8 +13,8 @@ from itertools import groupby
 from sqlalchemy import Connection
 
 from celery import Celery, beat, schedules
-from sqlqueue._jobs.job import Job
-from sqlqueue._jobs.options import NO_PUSH_OPTIONS
+from sqlqueue._model.jobs.job import Job
+from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import Rule, cron_rule, interval_rule
 from sqlqueue._schedules.values import Schedule

@@ -19,9 +19,9 @@ from kombu.matcher import match
 from celery import Celery, states
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
+from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of
 from sqlqueue._tasks.bridge import Bridge, each_shard
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import LockTimeout, NotConfigured, SqlQueueError
 
 from ._errors import translating_outages

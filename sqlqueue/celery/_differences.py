@@ -14,9 +14,9 @@ from celery.worker import strategy
 
 import celery
 from celery import Celery, Task, signals
-from sqlqueue._jobs.tasks import Process
+from sqlqueue._model.jobs.tasks import Process
+from sqlqueue._model.logs import log
 from sqlqueue._tasks.versions import warn_if_untested
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import NotConfigured
 
 from ._events import NO_EVENTS

@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 from celery.events.dispatcher import EventDispatcher
 
 from celery import Celery
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 
 __all__ = ["NO_EVENTS", "drop_events"]
 

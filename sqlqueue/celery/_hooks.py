@@ -9,7 +9,7 @@ from typing import Any
 from kombu import serialization
 
 from celery import Task
-from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._tasks.text import not_json, parse
 
 __all__ = ["CeleryHooks"]
@@ -19,7 +19,7 @@ CHANGED = "(changed by a retry)"
 
 class CeleryHooks:
     """
-    `TaskHooks` in `_jobs/tasks.py` documents the methods.
+    `TaskHooks` in `_model/jobs/tasks.py` documents the methods.
     """
 
     def __init__(self, task: Task) -> None:

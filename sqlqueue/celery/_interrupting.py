@@ -17,7 +17,7 @@ from celery.exceptions import SoftTimeLimitExceeded
 
 from sqlqueue._execution.gevent_timeouts import GreenletWatch, threads_are_greenlets
 from sqlqueue._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
-from sqlqueue._jobs.tasks import Interrupted
+from sqlqueue._model.jobs.tasks import Interrupted
 from sqlqueue._tasks.runs import TaskRun
 
 __all__ = ["Interruptions", "holding_soft_limit"]

@@ -16,13 +16,13 @@ from celery.result import denied_join_result
 from celery.utils.nodenames import default_nodename
 
 from celery import Celery, Task
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs import tasks
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.jobs import tasks
+from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of
 from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.runs import Shared
 from sqlqueue._tasks.text import job_name
-from sqlqueue._telemetry.logs import log
 
 from ._beat import Beat
 from ._control import check_settings
@@ -47,7 +47,7 @@ __all__ = ["CeleryLibrary"]
 
 class CeleryLibrary:
     """
-    `Library` in `_jobs/tasks.py` documents the methods that `Applications` passes on.
+    `Library` in `_model/jobs/tasks.py` documents the methods that `Applications` passes on.
     """
 
     def __init__(self, app: Celery, bridge: Bridge, schedules: bool, queues: frozenset[str] | None) -> None:

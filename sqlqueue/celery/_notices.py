@@ -16,9 +16,9 @@ from celery.canvas import maybe_signature
 from celery.worker import state
 
 from celery import exceptions, states
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.outcomes import Fail, Status
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.deliveries.outcomes import Fail, Status
+from sqlqueue._model.text.failure import Reason
 from sqlqueue._tasks.runs import TaskRun, current_task
 
 from ._requests import WorkerInfo, counts_in_sorted_set, make_request, state_of, wait_for_chord

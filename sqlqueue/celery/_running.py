@@ -18,9 +18,9 @@ from celery.utils.time import rate
 from celery.worker import state, strategy
 
 from celery import Task, exceptions, signals, states
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs.context import context_of
-from sqlqueue._jobs.outcomes import Fail
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.deliveries.outcomes import Fail
+from sqlqueue._model.runs.context import context_of
 from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue.middleware.rate_limit import RateOfEachWorker

@@ -20,13 +20,13 @@ from kombu.common import Broadcast
 from kombu.utils import json as kombu_json
 
 from celery import Celery, signals
-from sqlqueue._arguments.task_payloads import StoredTask
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
-from sqlqueue._jobs.job import BoundJob
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.logs import log, warn
 from sqlqueue._tasks.bridge import SEND_OPTIONS, clamped
 from sqlqueue._tasks.runs import TaskRun, current_task
 from sqlqueue._tasks.text import not_json, parse
-from sqlqueue._telemetry.logs import log, warn
 from sqlqueue.errors import NotConfigured, OptionError
 
 from ._control import revocation_keys

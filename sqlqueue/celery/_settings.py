@@ -10,8 +10,8 @@ from typing import Any
 
 from celery import Celery
 from sqlqueue._database.dialects.urls import consumer_url
-from sqlqueue._jobs.options import check_queue_name
-from sqlqueue._jobs.parsing import parse_duration, parse_size
+from sqlqueue._model.jobs.options import check_queue_name
+from sqlqueue._model.text.parsing import parse_duration, parse_size
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError
 

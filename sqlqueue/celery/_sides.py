@@ -12,10 +12,10 @@ from typing import Any
 import kombu
 
 from celery import Celery
+from sqlqueue._model.logs import log
 from sqlqueue._producer.joining import current_block
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.bridge import SEND_OPTIONS
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import NotConfigured
 
 from ._control import check_settings

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from sqlqueue._jobs.parsing import parse_duration, parse_size, parse_timestamp
+from sqlqueue._model.text.parsing import parse_duration, parse_size, parse_timestamp
 from sqlqueue.errors import OptionError
 
 from .app import WrongUsage

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._queue import Queue, parts_of
 
 from .errors import WrongUsage

@@ -18,9 +18,9 @@ from sqlqueue._admin.cutoffs import failure_cutoff
 from sqlqueue._admin.failed_jobs import FailedJobs
 from sqlqueue._admin.job_filter import JobFilter
 from sqlqueue._admin.retry_reports import RetryReport, preview_unserved, unserved_warnings
-from sqlqueue._arguments.serialization import from_json, without_reserved
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._model.arguments.serialization import from_json, without_reserved
+from sqlqueue._model.jobs.options import check_queue_name
+from sqlqueue._model.text.failure import Reason
 from sqlqueue._queue import parts_of
 from sqlqueue.errors import ArgumentError
 

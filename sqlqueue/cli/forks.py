@@ -12,9 +12,9 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from tempfile import TemporaryDirectory
 
 from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
-from sqlqueue._jobs.tasks import entering
+from sqlqueue._model.jobs.tasks import entering
+from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of
-from sqlqueue._telemetry.logs import log
 from sqlqueue._worker.isolation.template import CAN_FORK, Template
 from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import Worker, process_of, request_stop, set_hosting

@@ -18,7 +18,7 @@ import click
 from click.core import ParameterSource
 
 from sqlqueue._consumer.deliveries import check_queues
-from sqlqueue._jobs.tasks import ADAPTER_JOBS
+from sqlqueue._model.jobs.tasks import ADAPTER_JOBS
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import Worker, request_stop, set_hosting

@@ -8,7 +8,7 @@ import shlex
 
 from sqlqueue._admin.display import can_run_now, why_not_run
 from sqlqueue._admin.step_queries import StepInfo
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue._queue import Queue, parts_of
 
 __all__ = ["explain_unchanged"]

@@ -13,9 +13,9 @@ from prometheus_client import REGISTRY, CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
+from sqlqueue._model.logs import log
+from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._queue import Queue
-from sqlqueue._telemetry.logs import log
-from sqlqueue._telemetry.tracing import untraced
 from sqlqueue.prometheus import Metrics
 
 from .app import WrongUsage

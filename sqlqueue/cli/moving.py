@@ -15,7 +15,7 @@ import click
 
 from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._database import missing_file
-from sqlqueue._jobs.options import check_queue_name
+from sqlqueue._model.jobs.options import check_queue_name
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.handing_back import HandBack
 from sqlqueue._tasks.moving import MovingLibrary, Report

@@ -15,8 +15,8 @@ from datetime import UTC, datetime
 
 import click
 
-from sqlqueue._jobs.wording import plain_number
-from sqlqueue._runs.held_job import Progress
+from sqlqueue._model.runs.held_job import Progress
+from sqlqueue._model.text.wording import plain_number
 
 __all__ = [
     "COLLECTED",

@@ -9,7 +9,7 @@ from dataclasses import asdict
 
 import click
 
-from sqlqueue._jobs.typed_values import parse_value
+from sqlqueue._model.arguments.typed_values import parse_value
 from sqlqueue._queue import parts_of
 
 from ._types import DURATION

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import click
 
-from sqlqueue._jobs.extras import install_command
+from sqlqueue._model.text.extras import install_command
 from sqlqueue._queue import Queue
 
 from .app import Failure, WrongUsage, load_jobs, open_whole_queue, takes_database

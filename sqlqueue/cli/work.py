@@ -22,7 +22,7 @@ import click
 from click.core import ParameterSource
 
 from sqlqueue._consumer.deliveries import check_queues
-from sqlqueue._jobs.extras import install_command
+from sqlqueue._model.text.extras import install_command
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker import Worker
 from sqlqueue._worker.channel import Channel

@@ -18,12 +18,12 @@ from dramatiq.middleware import AgeLimit, Middleware
 from dramatiq.results import Results
 
 import dramatiq
-from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue
 from sqlqueue._tasks.bridge import SEND_OPTIONS, Bridge, clamped, each_shard
 from sqlqueue._tasks.runs import TaskRun, current_task
 from sqlqueue._tasks.text import parse
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import NotConfigured
 
 from ._hooks import DramatiqHooks

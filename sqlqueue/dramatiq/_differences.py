@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from dramatiq.broker import Broker
 
-from sqlqueue._jobs.tasks import Process
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.jobs.tasks import Process
+from sqlqueue._model.logs import log
 
 __all__ = ["report_differences"]
 

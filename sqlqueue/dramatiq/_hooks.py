@@ -9,7 +9,7 @@ from typing import Any
 from dramatiq.results import Results
 
 import dramatiq
-from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._tasks.text import parse
 
 from ._messages import checked_encoder
@@ -19,7 +19,7 @@ __all__ = ["DramatiqHooks"]
 
 class DramatiqHooks:
     """
-    `TaskHooks` in `_jobs/tasks.py` documents the methods.
+    `TaskHooks` in `_model/jobs/tasks.py` documents the methods.
     """
 
     def __init__(self, actor: dramatiq.Actor[..., Any]) -> None:

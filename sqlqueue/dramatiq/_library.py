@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 from dramatiq.broker import Broker, MessageProxy
 
 import dramatiq
-from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.outcomes import Fail
-from sqlqueue._jobs.tasks import Process
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.deliveries.outcomes import Fail
+from sqlqueue._model.jobs.tasks import Process
+from sqlqueue._model.text.failure import Reason
 from sqlqueue._tasks.runs import Shared, TaskRun
 from sqlqueue._tasks.versions import warn_if_untested
 

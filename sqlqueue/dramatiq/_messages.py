@@ -11,7 +11,7 @@ from typing import Any
 from dramatiq.common import current_millis
 
 import dramatiq
-from sqlqueue._arguments.task_payloads import StoredTask
+from sqlqueue._model.arguments.task_payloads import StoredTask
 from sqlqueue._tasks.text import not_json, unparse
 
 __all__ = ["checked_encoder", "restore_message"]

@@ -13,9 +13,9 @@ from collections.abc import Collection
 from contextlib import ExitStack
 
 import dramatiq
+from sqlqueue._model.logs import log
+from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._telemetry.logs import log
-from sqlqueue._telemetry.tracing import flush_before_exit
 from sqlqueue._worker.settings import Hosting
 from sqlqueue.cli.forks import METRICS_VARIABLE
 from sqlqueue.cli.hosted import HostedWorker, native_queues, set_up_loggers

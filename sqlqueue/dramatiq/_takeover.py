@@ -9,9 +9,9 @@ from queue import Empty
 from typing import Any, NoReturn, cast
 
 import dramatiq
+from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._queue import Queue
 from sqlqueue._tasks.versions import warn_if_untested
-from sqlqueue._telemetry.tracing import flush_before_exit
 
 from ._command import find_command
 from ._library import DramatiqLibrary

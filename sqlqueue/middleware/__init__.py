@@ -30,7 +30,7 @@ name has its own. A job that has to wait loses no attempt.
 
 from __future__ import annotations
 
-from sqlqueue._jobs.context import CallNext, Middleware
+from sqlqueue._model.runs.context import CallNext, Middleware
 
 from .concurrency import WithoutOverlapping
 from .exceptions import FailOn, SkipIf, ThrottlesExceptions

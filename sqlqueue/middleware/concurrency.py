@@ -9,12 +9,12 @@ from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 
-from sqlqueue._jobs.backoff import MAX_DELAY, seconds
-from sqlqueue._jobs.context import JobContext
-from sqlqueue._jobs.delivery import Limit
-from sqlqueue._jobs.options import MIN_DURATION, Key, check_key
-from sqlqueue._jobs.outcomes import Release
-from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
+from sqlqueue._model.deliveries.delivery import Limit
+from sqlqueue._model.deliveries.outcomes import Release
+from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_key
+from sqlqueue._model.runs.context import JobContext
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue._waiting.limit_rows import SUFFIX_LENGTH
 from sqlqueue._waiting.limits import Limits
 

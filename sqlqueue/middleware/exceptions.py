@@ -11,17 +11,17 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from sqlqueue._jobs.backoff import MAX_DELAY, seconds
-from sqlqueue._jobs.context import JobContext, run_of
-from sqlqueue._jobs.failure import words_of
-from sqlqueue._jobs.findings import EXCUSED
-from sqlqueue._jobs.middleware import Around
-from sqlqueue._jobs.options import MIN_DURATION, Key, check_integer
-from sqlqueue._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
-from sqlqueue._jobs.throttles import BREAKER, Throttle
-from sqlqueue._jobs.wording import duration_text
-from sqlqueue._runs.handler_run import HandlerRun, Store
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
+from sqlqueue._model.deliveries.findings import EXCUSED
+from sqlqueue._model.deliveries.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
+from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
+from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.context import JobContext, run_of
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
+from sqlqueue._model.runs.middleware import Around
+from sqlqueue._model.text.failure import words_of
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
 from sqlqueue.errors import OptionError
 

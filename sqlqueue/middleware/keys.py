@@ -11,16 +11,16 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TypeAlias
 
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, kind_of
-from sqlqueue._jobs.context import JobContext, run_of
-from sqlqueue._jobs.faults import RETRY_DELAY
-from sqlqueue._jobs.middleware import Around
-from sqlqueue._jobs.options import Key, check_key
-from sqlqueue._jobs.outcomes import Release
-from sqlqueue._jobs.stored_keys import shared_key
-from sqlqueue._jobs.throttles import Throttle
-from sqlqueue._jobs.wording import type_name
-from sqlqueue._runs.handler_run import HandlerRun, Store
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.deliveries.outcomes import Release
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.jobs.options import Key, check_key
+from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.context import JobContext, run_of
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
+from sqlqueue._model.runs.middleware import Around
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, start
 
 __all__ = [

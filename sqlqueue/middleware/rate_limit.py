@@ -12,13 +12,13 @@ from datetime import timedelta
 from itertools import dropwhile, takewhile
 from operator import attrgetter
 
-from sqlqueue._jobs.backoff import MAX_DELAY, MAX_DURATION, seconds
-from sqlqueue._jobs.context import JobContext
-from sqlqueue._jobs.options import MIN_DURATION, Key, check_integer
-from sqlqueue._jobs.outcomes import Release, Throttled
-from sqlqueue._jobs.stored_keys import shared_key
-from sqlqueue._jobs.throttles import RATE, Throttle
-from sqlqueue._runs.handler_run import HandlerRun, Store
+from sqlqueue._model.deliveries.backoff import MAX_DELAY, MAX_DURATION, seconds
+from sqlqueue._model.deliveries.outcomes import Release, Throttled
+from sqlqueue._model.deliveries.throttles import RATE, Throttle
+from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.runs.context import JobContext
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue.errors import OptionError
 
 from ._asking import PermitDesk

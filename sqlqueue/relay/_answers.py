@@ -7,11 +7,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import one_line
-from sqlqueue._jobs.faults import refuse, wait_for_broker, wait_or_fail
-from sqlqueue._jobs.outcomes import Outcome
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.faults import refuse, wait_for_broker, wait_or_fail
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import one_line
 
 from ._destination import Message, Receipts, overtaken
 

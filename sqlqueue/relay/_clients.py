@@ -11,8 +11,8 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
-from sqlqueue._jobs.backoff import seconds
-from sqlqueue._jobs.extras import install_command
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.text.extras import install_command
 from sqlqueue.errors import OptionError
 
 from ._destination import Message, Receipts

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from sqlqueue._jobs.backoff import seconds
+from sqlqueue._model.deliveries.backoff import seconds
 
 __all__ = ["Destination", "Message", "Publisher", "Receipts", "overtaken"]
 

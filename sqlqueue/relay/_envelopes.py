@@ -13,10 +13,11 @@ from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
 
-from sqlqueue._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
-from sqlqueue._arguments.class_codecs import BUILTIN_CODECS
-from sqlqueue._arguments.codec_choice import codec_for
-from sqlqueue._arguments.json_codecs import (
+from sqlqueue._database.schema import in_utc
+from sqlqueue._model.arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
+from sqlqueue._model.arguments.class_codecs import BUILTIN_CODECS
+from sqlqueue._model.arguments.codec_choice import codec_for
+from sqlqueue._model.arguments.json_codecs import (
     ANY_CODEC,
     MAX_LEVELS,
     STR_CODEC,
@@ -27,13 +28,12 @@ from sqlqueue._arguments.json_codecs import (
     dict_codec,
     list_codec,
 )
-from sqlqueue._arguments.serialization import to_json
-from sqlqueue._database.schema import in_utc
-from sqlqueue._jobs.chunked import ITEM
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.messages import NO_ID
-from sqlqueue._jobs.options import SURROGATE
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.arguments.serialization import to_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.jobs.chunked import ITEM
+from sqlqueue._model.jobs.messages import NO_ID
+from sqlqueue._model.jobs.options import SURROGATE
+from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError
 
 from ._destination import Message

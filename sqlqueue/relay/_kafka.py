@@ -12,9 +12,9 @@ from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from typing import Any
 
-from sqlqueue._jobs.options import check_text
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
-from sqlqueue._jobs.wording import duration_text
+from sqlqueue._model.jobs.options import check_text
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered

@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from sqlqueue._jobs.faults import fault_of
-from sqlqueue._jobs.findings import Fault
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.faults import fault_of
 
 from ._destination import Message, Receipts
 

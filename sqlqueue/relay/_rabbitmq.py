@@ -17,8 +17,8 @@ from itertools import takewhile
 from typing import Any
 from urllib.parse import unquote
 
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
-from sqlqueue._jobs.wording import duration_text
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from sqlqueue._jobs.options import check_integer
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
 
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts

@@ -10,14 +10,14 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from sqlqueue._jobs.backoff import delay_after
-from sqlqueue._jobs.chunked import ChunkedJob, ItemOutcomes
-from sqlqueue._jobs.context import JobContext, run_of
-from sqlqueue._jobs.faults import OUTAGE_BACKOFF
-from sqlqueue._jobs.job import BoundJob, Pushed, PushTarget
-from sqlqueue._jobs.messages import BoundMessage
-from sqlqueue._jobs.options import HandlerOptions, PushOptions, check_integer
-from sqlqueue._jobs.registry import Registry
+from sqlqueue._model.deliveries.backoff import delay_after
+from sqlqueue._model.faults import OUTAGE_BACKOFF
+from sqlqueue._model.jobs.chunked import ChunkedJob, ItemOutcomes
+from sqlqueue._model.jobs.job import BoundJob, Pushed, PushTarget
+from sqlqueue._model.jobs.messages import BoundMessage
+from sqlqueue._model.jobs.options import HandlerOptions, PushOptions, check_integer
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue.errors import ArgumentError, OptionError, RegistrationError
 
 from ._destination import Destination, Message
@@ -25,7 +25,7 @@ from ._envelopes import TOMBSTONE, Envelope, payload_of
 from ._sender import Sender
 
 if TYPE_CHECKING:
-    from sqlqueue._jobs.session_types import AnyAsyncSession, AnySession
+    from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 
 __all__ = ["OUTAGE_BACKOFF", "Relay", "add_relay"]
 

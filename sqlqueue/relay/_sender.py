@@ -7,10 +7,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from sqlqueue._jobs.chunked import ItemOutcomes
-from sqlqueue._jobs.faults import wait_for_broker
-from sqlqueue._jobs.outcomes import Outcome
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.faults import wait_for_broker
+from sqlqueue._model.jobs.chunked import ItemOutcomes
+from sqlqueue._model.runs.held_job import HeldJob
 
 from ._answers import redacted, sort_out, time_limited
 from ._destination import Destination, Message, Receipts

@@ -14,7 +14,7 @@ from datetime import timedelta
 from functools import lru_cache, partial
 from typing import Any
 
-from sqlqueue._jobs.url_objects import URLText, unwrap_url
+from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue.errors import OptionError
 
 from ._clients import TOPIC_WAIT, check_timeout, import_client, one_per_key, unanswered

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from sqlqueue._jobs.outcomes import Release
-from sqlqueue._telemetry.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._model.deliveries.outcomes import Release
+from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 
 __all__ = ["Throttle"]
 

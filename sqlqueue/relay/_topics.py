@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable
 from datetime import timedelta
 
-from sqlqueue._jobs.backoff import seconds
+from sqlqueue._model.deliveries.backoff import seconds
 
 from ._destination import Message, Receipts
 

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.serialization import from_json, to_json
 from sqlqueue._database import before, has_steps
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Instant, Tables
 from sqlqueue._database.versions import existing_columns
 from sqlqueue._driver.edit import move_timestamps_back, update_by_key
-from sqlqueue._jobs.backoff import seconds as duration
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.own_headers import CLOCK_OFFSET
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
+from sqlqueue._model.arguments.serialization import from_json, to_json
+from sqlqueue._model.deliveries.backoff import seconds as duration
+from sqlqueue._model.deliveries.own_headers import CLOCK_OFFSET
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._schedules.declared_rows import shift_declared
 from sqlqueue._schedules.rules import EPOCH
@@ -35,7 +35,7 @@ from ._transactions import Target, call_async, database_on, shards_on
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from sqlqueue._jobs.session_types import AnyAsyncSession
+    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Clock"]
 

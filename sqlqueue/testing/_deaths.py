@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal, get_args
 
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.job import Job
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.jobs.job import Job
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError
 

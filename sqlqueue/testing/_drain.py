@@ -11,8 +11,8 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Any
 
 from sqlqueue._consumer.deliveries import Queues
-from sqlqueue._jobs.options import check_integer
-from sqlqueue._jobs.outcomes import Status
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.options import check_integer
 from sqlqueue._queue import Queue, parts_of
 
 from ._records import JobRun, Recorded
@@ -22,7 +22,7 @@ from ._transactions import Target, call_async, database_on, shards_on
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from sqlqueue._jobs.session_types import AnyAsyncSession
+    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Drained", "drain", "drain_async"]
 

@@ -11,15 +11,15 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
-from sqlqueue._arguments.serialization import from_json
 from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.sessions import sync_session
-from sqlqueue._jobs.job import BoundJob, Job, Pushed
-from sqlqueue._jobs.options import NO_PUSH_OPTIONS, PushOptions
-from sqlqueue._jobs.own_headers import without_own_headers
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.wording import type_name
-from sqlqueue._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.deliveries.own_headers import without_own_headers
+from sqlqueue._model.jobs.job import BoundJob, Job, Pushed
+from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS, PushOptions
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._producer.after_commit import OpenTransaction, follow_transaction
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._schedules.rules import shown_rule

@@ -17,11 +17,11 @@ from sqlqueue._execution.handler_sessions import HandlerSession, SessionType, op
 from sqlqueue._execution.lifespan import Lifespan
 from sqlqueue._execution.runner import run_delivery, run_delivery_async
 from sqlqueue._execution.transactional import Complete, Work, run_in_session
-from sqlqueue._jobs.outcomes import RETURNED, Outcome
-from sqlqueue._jobs.tasks import Process, entering
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
+from sqlqueue._model.jobs.tasks import Process, entering
+from sqlqueue._model.runs.handler_run import HandlerRun, Host
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import Queue, QueueParts, parts_of
-from sqlqueue._runs.handler_run import HandlerRun, Host
-from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.settings import Settings
 

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
-from sqlqueue._arguments.serialization import read_value, without_reserved
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.options import Key
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.wording import plain_number
-from sqlqueue._runs.held_job import HeldJob
+from sqlqueue._model.arguments.serialization import read_value, without_reserved
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.jobs.options import Key
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import Reason
+from sqlqueue._model.text.wording import plain_number
 from sqlqueue.errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]

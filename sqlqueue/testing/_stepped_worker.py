@@ -17,11 +17,11 @@ from typing import cast
 from sqlqueue._consumer.deliveries import Queues
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._driver.claim import ClaimedRow
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.failure import Failure
-from sqlqueue._jobs.outcomes import Status
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import Failure
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment

@@ -20,7 +20,7 @@ from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.shards import find_shard, shard_at
 from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
-from sqlqueue._jobs.session_types import AnySession
+from sqlqueue._model.session_types import AnySession
 from sqlqueue._queue import Queue, parts_of
 
 __all__ = ["Target", "TargetDatabase", "call_async", "database_on", "shards_on"]

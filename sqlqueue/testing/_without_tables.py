@@ -13,15 +13,15 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import NoReturn
 
-from sqlqueue._arguments.serialization import from_json
 from sqlqueue._consumer.settlements import Results
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.job import BoundJob, Pushed
-from sqlqueue._jobs.outcomes import Status
-from sqlqueue._jobs.own_headers import take_own_headers
-from sqlqueue._jobs.workflows import Workflow
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Status
+from sqlqueue._model.deliveries.own_headers import take_own_headers
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.workflows import Workflow
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._runs.held_job import HeldJob
 from sqlqueue.errors import NotConfigured
 
 from ._commits import Commits

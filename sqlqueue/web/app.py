@@ -29,8 +29,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from sqlqueue._admin.job_filter import MAX_ID
 from sqlqueue._admin.report_cache import Cache
 from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue._model.logs import log, logged_shard
 from sqlqueue._queue import Queue
-from sqlqueue._telemetry.logs import log, logged_shard
 from sqlqueue._version import __version__
 from sqlqueue.errors import OptionError, SqlQueueError
 

@@ -25,11 +25,11 @@ from sqlqueue._admin.job_filter import MAX_ID, JobFilter
 from sqlqueue._admin.retry_reports import RetryReport
 from sqlqueue._database import in_groups
 from sqlqueue._database.connections.reporting import OutOfTime
-from sqlqueue._jobs.failure import Reason
-from sqlqueue._jobs.parsing import parse_timestamp
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import Reason
+from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue._queue import Queue
-from sqlqueue._telemetry.logs import log
 from sqlqueue.errors import LockTimeout, OptionError, SqlQueueError
 
 from .format import describe_error, plural, with_notes

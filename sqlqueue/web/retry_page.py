@@ -13,12 +13,12 @@ from sqlqueue._admin.changed_retries import RetryChanges
 from sqlqueue._admin.records import JobRecord
 from sqlqueue._admin.rewind_lines import describe_rewind
 from sqlqueue._admin.typed_arguments import TypedText, takes_anything
-from sqlqueue._arguments.encryption import PLACEHOLDERS
-from sqlqueue._arguments.serialization import REST
-from sqlqueue._jobs.parsing import parse_timestamp
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.signature import Signature
-from sqlqueue._jobs.tasks import TaskSignature
+from sqlqueue._model.arguments.encryption import PLACEHOLDERS
+from sqlqueue._model.arguments.serialization import REST
+from sqlqueue._model.arguments.signature import Signature
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.tasks import TaskSignature
+from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue.errors import SqlQueueError
 
 from .format import with_notes

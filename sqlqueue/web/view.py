@@ -15,8 +15,8 @@ from sqlqueue._admin.search import Search
 from sqlqueue._admin.search_terms import check_search_text, parse_search
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.options import Key
-from sqlqueue._jobs.parsing import parse_timestamp
+from sqlqueue._model.jobs.options import Key
+from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue._queue import Queue, QueueParts, parts_of
 from sqlqueue.errors import OptionError
 

@@ -1049,7 +1049,7 @@ def test_neither_pydantic_nor_sqlalchemy_is_imported() -> None:
 import sys, types
 sys.modules["sqlqueue"] = package = types.ModuleType("sqlqueue")
 package.__path__ = sys.argv[1:]
-import sqlqueue._jobs.signature
+import sqlqueue._model.arguments.signature
 print([name for name in ("pydantic", "sqlalchemy") if name in sys.modules])
 """
     command = [sys.executable, "-c", program, *sys.modules["sqlqueue"].__path__]

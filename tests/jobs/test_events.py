@@ -188,7 +188,7 @@ def test_what_a_listener_raises_is_logged_and_the_others_hear_it_too(error: Base
 def test_a_slow_listener_is_named(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     queue = Queue()
     moments = iter([0.0, 3.2])
-    monkeypatch.setattr("sqlqueue._telemetry.event_bus.time.monotonic", lambda: next(moments))
+    monkeypatch.setattr("sqlqueue._model.telemetry.event_bus.time.monotonic", lambda: next(moments))
 
     @queue.on(JobPushing)
     def dawdle(event: JobPushing) -> None: ...

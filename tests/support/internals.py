@@ -23,11 +23,6 @@ from sqlqueue._admin.pruning import prune_keys
 from sqlqueue._admin.reencryption import reencrypt
 from sqlqueue._admin.step_sweeps import StepSweeps
 from sqlqueue._admin.workers import Idle, register_worker
-from sqlqueue._arguments import serialization as _serialization
-from sqlqueue._arguments.encryption import Keyring
-from sqlqueue._arguments.json_codecs import JSON
-from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
-from sqlqueue._arguments.task_payloads import StoredTask
 from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
@@ -84,26 +79,33 @@ from sqlqueue._execution.steps.history import MAX_CLOCK_ERROR
 from sqlqueue._execution.steps.suspending import suspend
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
-from sqlqueue._jobs import faults, parsing
-from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
-from sqlqueue._jobs.context import context_of, run_of
-from sqlqueue._jobs.delivery import Limit
-from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
-from sqlqueue._jobs.news import News
-from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
-from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status, Suspended
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.signature import Signature
-from sqlqueue._jobs.tasks import Process, entering
-from sqlqueue._jobs.throttles import Throttle
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
+from sqlqueue._model import faults
+from sqlqueue._model.arguments import serialization as _serialization
+from sqlqueue._model.arguments.encryption import Keyring
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.arguments.serialization import encode_untyped, from_json, to_json
+from sqlqueue._model.arguments.signature import Signature
+from sqlqueue._model.arguments.task_payloads import StoredTask
+from sqlqueue._model.deliveries.backoff import Backoff, delay_after, seconds
+from sqlqueue._model.deliveries.delivery import Limit
+from sqlqueue._model.deliveries.news import News
+from sqlqueue._model.deliveries.outcomes import DONE, RETURNED, Outcome, Status, Suspended
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.jobs.options import DEFAULT_ATTEMPTS, PushOptions
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.tasks import Process, entering
+from sqlqueue._model.runs.context import context_of, run_of
+from sqlqueue._model.runs.handler_run import HandlerRun, Host
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._model.text import parsing
+from sqlqueue._model.text.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
 from sqlqueue._patches import keeping, pools
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
-from sqlqueue._runs.handler_run import HandlerRun, Host
-from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._steps.records import end_waits_now
@@ -111,7 +113,6 @@ from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.handing_back import HandBack
 from sqlqueue._tasks.moving import Report as MoveReport
 from sqlqueue._tasks.runs import TaskRun
-from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED

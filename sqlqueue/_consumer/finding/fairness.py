@@ -27,7 +27,7 @@ from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once, in_ut
 from sqlqueue._driver.claim import ClaimedRow
 from sqlqueue._driver.claim_filter import ClaimFilter, key_range
 from sqlqueue._driver.states import outside_grace
-from sqlqueue._jobs.stored_keys import fair_prefix
+from sqlqueue._model.jobs.stored_keys import fair_prefix
 
 from .known_lanes import LATE_COMMIT
 from .shares import Contender, QueueShares, share_out

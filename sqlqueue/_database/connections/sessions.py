@@ -16,7 +16,7 @@ from sqlalchemy.orm.mapper import _all_registries
 
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables, built_once
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._patches.sessions import choosing_shard, simulating_flush
 from sqlqueue.errors import NotTransactional
 

@@ -20,7 +20,7 @@ from sqlalchemy.engine import Engine
 
 from sqlqueue._database.expressions import json_rows, on_conflict, rows_as_json
 from sqlqueue._database.schema import Query, Tables, built_for
-from sqlqueue._jobs.news import News
+from sqlqueue._model.deliveries.news import News
 from sqlqueue.errors import NotTransactional
 
 from .failover import follow_failovers

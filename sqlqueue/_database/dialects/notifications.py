@@ -25,7 +25,7 @@ from sqlalchemy.engine import Engine
 from sqlqueue._database.expressions import after, now
 from sqlqueue._database.heartbeats import OVERDUE
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.news import News
+from sqlqueue._model.deliveries.news import News
 
 from .base import ListenerLost, Subscriber
 

@@ -22,7 +22,7 @@ from sqlalchemy.ext.compiler import compiles
 
 from sqlqueue._database.expressions import JsonRows, after, before, json_rows, now, render_as
 from sqlqueue._database.schema import Query, Tables
-from sqlqueue._jobs.news import News
+from sqlqueue._model.deliveries.news import News
 from sqlqueue.errors import NotTransactional
 
 from .base import (

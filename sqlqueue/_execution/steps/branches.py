@@ -20,10 +20,10 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
-from sqlqueue._jobs.outcomes import Suspension
-from sqlqueue._runs.halting import Halted
-from sqlqueue._runs.handler_run import HandlerRun
-from sqlqueue._telemetry.logs import JobWarnings, log
+from sqlqueue._model.deliveries.outcomes import Suspension
+from sqlqueue._model.logs import JobWarnings, log
+from sqlqueue._model.runs.halting import Halted
+from sqlqueue._model.runs.handler_run import HandlerRun
 
 from .flights import Flights
 from .suspending import suspend

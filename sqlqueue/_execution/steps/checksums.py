@@ -25,12 +25,12 @@ from uuid import UUID
 
 import sqlalchemy as sa
 
-from sqlqueue._arguments.annotations import is_row
-from sqlqueue._arguments.serialization import from_json, without_reserved
-from sqlqueue._jobs.context import JobContext
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.steps import StepFunction
+from sqlqueue._model.arguments.annotations import is_row
+from sqlqueue._model.arguments.serialization import from_json, without_reserved
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.context import JobContext
+from sqlqueue._model.runs.steps import StepFunction
 
 __all__ = ["Inputs", "checksum_of_children", "checksum_of_function"]
 

@@ -8,11 +8,11 @@ import re
 from collections.abc import Collection
 from itertools import islice
 
-from sqlqueue._arguments.serialization import HIDDEN
-from sqlqueue._jobs.steps import Kind
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.arguments.serialization import HIDDEN
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue._steps.records import WAITING, Step
-from sqlqueue._telemetry.logs import log
 
 __all__ = ["warn", "warn_of_drift", "warn_of_leftovers"]
 

@@ -10,10 +10,10 @@ import shlex
 from collections.abc import Callable
 from contextlib import suppress
 
-from sqlqueue._jobs.failure import chain
-from sqlqueue._jobs.outcomes import Discard, Fail
-from sqlqueue._runs.halting import halt
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.deliveries.outcomes import Discard, Fail
+from sqlqueue._model.runs.halting import halt
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.text.failure import chain
 from sqlqueue.errors import StepError
 
 from .drift import warn

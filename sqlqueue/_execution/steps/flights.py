@@ -10,7 +10,7 @@ from collections.abc import Coroutine
 from contextlib import nullcontext, suppress
 from typing import Any, TypeVar
 
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["Flights"]
 

@@ -12,17 +12,17 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._jobs.delivery import Lineage
-from sqlqueue._jobs.job import BoundJob
-from sqlqueue._jobs.outcomes import Suspension
-from sqlqueue._jobs.own_headers import CHILD
-from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.steps import Kind
-from sqlqueue._jobs.stored_keys import stored_order
-from sqlqueue._jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
+from sqlqueue._model.deliveries.delivery import Lineage
+from sqlqueue._model.deliveries.outcomes import Suspension
+from sqlqueue._model.deliveries.own_headers import CHILD
+from sqlqueue._model.jobs.job import BoundJob
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.stored_keys import stored_order
+from sqlqueue._model.jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
+from sqlqueue._model.runs.halting import fail_job
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._runs.halting import fail_job
-from sqlqueue._runs.handler_run import HandlerRun
 from sqlqueue._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
 from sqlqueue._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
 from sqlqueue._workflows.batches import mark_stopped

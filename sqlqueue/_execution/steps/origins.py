@@ -10,9 +10,9 @@ from contextlib import suppress
 from itertools import groupby
 from types import TracebackType
 
-from sqlqueue._jobs.failure import chain
-from sqlqueue._jobs.outcomes import cause_of
-from sqlqueue._jobs.steps import Kind
+from sqlqueue._model.deliveries.outcomes import cause_of
+from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import chain
 
 __all__ = ["ErrorOrigins"]
 

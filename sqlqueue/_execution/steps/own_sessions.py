@@ -24,7 +24,7 @@ from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
-from sqlqueue._jobs.steps import StepFunction, current_step
+from sqlqueue._model.runs.steps import StepFunction, current_step
 from sqlqueue._patches.listeners import listen_once
 from sqlqueue._patches.sessions import report_connections
 

@@ -17,9 +17,9 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-from sqlqueue._arguments.serialization import Serializer, read_value, write_value
-from sqlqueue._jobs.failure import NOT_RECORDED, clean_text, words_of
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.arguments.serialization import Serializer, read_value, write_value
+from sqlqueue._model.logs import log
+from sqlqueue._model.text.failure import NOT_RECORDED, STORED_MODULES, clean_text, words_of
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["restore_error", "store_error"]
@@ -50,7 +50,8 @@ def restore_error(text: str) -> BaseException:
 
 def _name_of(kind: type) -> tuple[str, str]:
     module = _class_attribute(kind, "__module__")
-    return module if type(module) is str else "", str.__str__(_class_attribute(kind, "__qualname__"))
+    stored = STORED_MODULES.get(module, module) if type(module) is str else ""
+    return stored, str.__str__(_class_attribute(kind, "__qualname__"))
 
 
 def _class_attribute(kind: type, attribute: str) -> Any:

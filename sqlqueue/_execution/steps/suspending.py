@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import NoReturn
 
-from sqlqueue._arguments.serialization import to_json
-from sqlqueue._jobs.outcomes import Suspended, Suspension
-from sqlqueue._jobs.steps import Kind
-from sqlqueue._runs.halting import halt
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.arguments.serialization import to_json
+from sqlqueue._model.deliveries.outcomes import Suspended, Suspension
+from sqlqueue._model.runs.halting import halt
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import Kind
 
 __all__ = ["StillWaiting", "suspend"]
 

@@ -14,8 +14,8 @@ from types import MethodType
 from typing import Any, TypeAlias
 
 from sqlqueue._execution.timeouts import frames_of_coroutine
-from sqlqueue._jobs.steps import current_step
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import current_step
 
 __all__ = ["Task", "awaited_by", "current_handler", "find_busy", "is_inside_timeout", "is_working", "tasks_of"]
 

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from sqlqueue._runs.handler_run import HandlerRun
+from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["DatabaseTurns"]
 

@@ -12,7 +12,7 @@ from functools import partial
 from multiprocessing.connection import wait
 from queue import SimpleQueue
 
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 from sqlqueue._worker.channel import Channel
 from sqlqueue._worker.child_process import ChildProcess, describe_exit
 from sqlqueue._worker.main_thread import MainThread

@@ -8,8 +8,8 @@ import math
 import time
 from collections.abc import Callable
 
-from sqlqueue._jobs.wording import duration_text
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
+from sqlqueue._model.text.wording import duration_text
 from sqlqueue._worker.child_process import ChildProcess
 from sqlqueue._worker.policy.shutdown import GRACE
 from sqlqueue._worker.stacks import summarize

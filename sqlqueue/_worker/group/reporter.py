@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from collections.abc import Iterable
 
-from sqlqueue._telemetry.event_bus import Listeners
+from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._worker.channel import Channel
 from sqlqueue._worker.child_process import die_with_subprocesses
 from sqlqueue._worker.worker import Worker, request_stop

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import FunctionType, TracebackType
 
-from sqlqueue._jobs.failure import words_of
+from sqlqueue._model.text.failure import words_of
 from sqlqueue._worker.stacks import Frame
 
 __all__ = ["PackedError", "pack", "traceback_of"]

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
+from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._queue import Queue
-from sqlqueue._telemetry.tracing import flush_before_exit
 from sqlqueue._worker import child_process
 from sqlqueue._worker.channel import Channel
 

@@ -18,8 +18,8 @@ from typing import ClassVar
 
 from sqlalchemy.engine import URL
 
-from sqlqueue._arguments.encryption import Keyring
-from sqlqueue._jobs.wording import type_name
+from sqlqueue._model.arguments.encryption import Keyring
+from sqlqueue._model.text.wording import type_name
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError, RegistrationError
 

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from sqlqueue._telemetry import tracing
+from sqlqueue._model.telemetry import tracing
 from sqlqueue.logs import JobFilter
 
 from .exceptions import PackedError, pack

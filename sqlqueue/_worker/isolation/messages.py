@@ -11,10 +11,10 @@ from dataclasses import fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from sqlqueue._jobs.delivery import Delivery
-from sqlqueue._jobs.outcomes import Outcome
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._runs.report import RunReport
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.deliveries.report import RunReport
+from sqlqueue._model.runs.held_job import HeldJob
 
 from .exceptions import PackedError
 

@@ -14,13 +14,13 @@ from functools import cache, partial
 
 from sqlqueue._database import database_of, first_line
 from sqlqueue._database.dialects.orphans import end_marked
-from sqlqueue._jobs.faults import SETUP_RETRY_DELAY
-from sqlqueue._jobs.outcomes import RETURNED, Outcome, Status
-from sqlqueue._jobs.tasks import Process
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
+from sqlqueue._model.faults import SETUP_RETRY_DELAY
+from sqlqueue._model.jobs.tasks import Process
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.handler_run import Host
+from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
-from sqlqueue._runs.handler_run import Host
-from sqlqueue._runs.held_job import HeldJob
-from sqlqueue._telemetry.logs import log
 from sqlqueue._worker.child_process import ChildProcess, describe_exit
 from sqlqueue._worker.settings import Settings
 from sqlqueue.errors import OptionError, RegistrationError

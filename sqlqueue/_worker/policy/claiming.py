@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
-from sqlqueue._jobs.news import News
+from sqlqueue._model.deliveries.news import News
 
 from .fleet import ALONE, Place
 from .polling import MIN_POLL, PollPolicy

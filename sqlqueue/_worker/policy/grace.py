@@ -12,7 +12,7 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from sqlqueue._jobs.grace import UNSEEN_OUTAGE
+from sqlqueue._model.deliveries.grace import UNSEEN_OUTAGE
 
 from . import leases
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 
-from sqlqueue._jobs.news import News
+from sqlqueue._model.deliveries.news import News
 
 from .fleet import ALONE, LONGEST_ROUND, Place
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Hashable, Sequence
 
-from sqlqueue._jobs.grace import Grace
+from sqlqueue._model.deliveries.grace import Grace
 
 __all__ = ["Refusals"]
 

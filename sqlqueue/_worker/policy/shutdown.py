@@ -11,7 +11,7 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from sqlqueue._jobs.wording import duration_text
+from sqlqueue._model.text.wording import duration_text
 
 __all__ = ["GRACE", "Close", "HandBack", "KeepRunning", "Situation", "check_interval", "decide"]
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 from sqlqueue.celery._differences import check_any_worker, check_consumer_steps, consumer_extensions
 from sqlqueue.celery._library import CeleryLibrary
 from sqlqueue.celery._logs import log_like_celerys_worker

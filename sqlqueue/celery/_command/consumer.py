@@ -15,8 +15,8 @@ from typing import Any, NoReturn
 from celery.exceptions import WorkerShutdown
 
 from celery import bootsteps, platforms, signals
+from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of
-from sqlqueue._telemetry.logs import log
 from sqlqueue._worker.isolation.template import Template
 from sqlqueue._worker.settings import Hosting
 from sqlqueue.celery._library import CeleryLibrary

@@ -16,7 +16,7 @@ from celery.apps.worker import safe_say
 from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker import state
 
-from sqlqueue._jobs.outcomes import Outcome
+from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue.cli.hosted import HostedWorker
 
 __all__ = ["MainLoop", "apply_timer_entry", "raise_if_shut_down"]

@@ -11,8 +11,8 @@ import billiard
 from celery.utils.text import str_to_list
 
 from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
+from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue
-from sqlqueue._telemetry.logs import log
 from sqlqueue._worker.isolation.template import CAN_FORK
 from sqlqueue.celery._processes import FLAGS, CommandSetup
 from sqlqueue.cli.hosted import HostedWorker, native_queues

@@ -11,7 +11,7 @@ import kombu
 
 from celery import Celery
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
-from sqlqueue._telemetry.logs import log
+from sqlqueue._model.logs import log
 from sqlqueue.celery._library import CeleryLibrary
 from sqlqueue.celery._routing import is_own_broker
 from sqlqueue.celery._transport import is_database

@@ -12,7 +12,7 @@ from typing import Any
 import kombu
 from kombu.utils import json as kombu_json
 
-from sqlqueue._jobs.job import BoundJob
+from sqlqueue._model.jobs.job import BoundJob
 from sqlqueue._tasks.bridge import SEND_OPTIONS, clamped
 from sqlqueue._tasks.moving import Unmovable, WaitingTask
 from sqlqueue._tasks.text import job_name, parse, unparse

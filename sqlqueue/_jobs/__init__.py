@@ -1,3 +1,0 @@
-"""
-Values that need no database: jobs, options, contexts, outcomes and the registry.
-"""

@@ -1,0 +1,298 @@
+"""
+Codecs for what JSON lacks: dates, decimals, enums, dataclasses, and whatever pydantic can convert.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import json
+import re
+import typing
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping, Set
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import partial
+from typing import Any
+from uuid import UUID
+
+from sqlqueue._model.text.wording import class_name, type_name
+
+from .annotations import UnsupportedAnnotation, is_row
+from .json_codecs import (
+    JSON,
+    JSON_TYPES,
+    STR_CODEC,
+    Codec,
+    Misfit,
+    WrongType,
+    any_json,
+    checked_container,
+    scalar_codec,
+)
+from .unset_fields import without_unset
+
+__all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
+
+
+def _guarded(step: Callable[[Any], Any], value: object, failure: str, form: str | None = None) -> Any:
+    try:
+        return step(value)
+    except Misfit:
+        raise
+    except Exception as error:
+        fault = type_name(error).rpartition(".")[2]
+    # Raised outside the except block: errors of other libraries often quote the value, and must not be chained.
+    raise Misfit(f"{failure} ({fault})" + (f": write it as in {form}" if form else ""))
+
+
+def _require_instance(value: object, kind: type) -> None:
+    if type(value) is not kind and (is_row(type(value)) or not issubclass(type(value), kind)):
+        is_namesake = type_name(value).endswith(f".{kind.__name__}")
+        raise WrongType(value, f"not {class_name(kind) if is_namesake else kind.__name__}")
+
+
+FORMS: dict[type, str] = {
+    date: '"2026-01-31"',
+    time: '"14:30:00"',
+    datetime: '"2026-01-31T14:30:00+00:00"',
+    timedelta: "90 for seconds",
+    Decimal: '"12.50"',
+}
+
+
+def _converted(kind: type, write: Callable[[Any], JSON], read: Callable[[Any], Any], *reads: type) -> Codec:
+    def encode(value: Any, levels: int) -> Any:
+        _require_instance(value, kind)
+        return _guarded(write, value, f"cannot be written as {kind.__name__}")
+
+    def decode(value: JSON, levels: int) -> Any:
+        if type(value) not in reads:
+            # Accept only a value that a type table has restored: the job was pushed by name, or before its parameter
+            # was annotated.
+            encode(value, levels)
+            return value
+        return _guarded(read, value, f"cannot be restored as {kind.__name__}", FORMS.get(kind))
+
+    return Codec(kind.__name__, encode, decode, frozenset(reads))
+
+
+def _finite(value: Decimal) -> Decimal:
+    if not value.is_finite():
+        raise Misfit("is not a finite number")
+    return value
+
+
+def _write_datetime(value: datetime) -> str:
+    text = datetime.isoformat(value)
+    # pandas fills the base class with a placeholder for NaT, and for years out of its range.
+    if value.year != int(text[:4]):
+        raise Misfit(
+            f"is a {type_name(value)} that has no date between the years 1 and 9999: pass None for a missing value"
+        )
+    return text
+
+
+def _write_date(value: date) -> str:
+    if isinstance(value, datetime):  # a subclass, but its time would be lost
+        raise WrongType(value, "not date")
+    return date.isoformat(value)
+
+
+def _write_time(value: time) -> str:
+    if value.tzinfo is not None and value.utcoffset() is None:
+        raise Misfit("is a time in a zone whose offset depends on the date")
+    return time.isoformat(value)
+
+
+def exact_seconds(value: timedelta) -> str:
+    """
+    A duration as a decimal number of seconds.
+    """
+    microseconds = value // timedelta(microseconds=1)
+    whole, rest = divmod(abs(microseconds), 1_000_000)
+    return f"{'-' if microseconds < 0 else ''}{whole}.{rest:06}".rstrip("0").rstrip(".")
+
+
+def _write_timedelta(value: timedelta) -> float | str:
+    seconds = timedelta.total_seconds(value)
+    with suppress(OverflowError):
+        if timedelta(seconds=seconds) == value:
+            return seconds
+    return exact_seconds(value)  # beyond 270 years a float loses microseconds
+
+
+def _read_timedelta(seconds: float | str) -> timedelta:
+    if not isinstance(seconds, str):
+        return timedelta(seconds=seconds)
+    found = re.fullmatch(r"(-?[0-9]{1,15})(?:\.([0-9]{1,6}))?", seconds)  # release 0.1 wrote every duration like this
+    if found is None:
+        raise WrongType(seconds, "not timedelta")
+    return timedelta(microseconds=int(found[1] + (found[2] or "").ljust(6, "0")))
+
+
+# These use the methods of the base types, because subclasses may override the formatting.
+BUILTIN_CODECS: Mapping[Any, Codec] = {
+    None: scalar_codec("None", type(None)),
+    type(None): scalar_codec("None", type(None)),
+    bool: scalar_codec("bool", bool),
+    int: scalar_codec("int", int, bool),
+    float: scalar_codec("float", float, int, bool),
+    str: STR_CODEC,
+    typing.LiteralString: STR_CODEC,
+    datetime: _converted(datetime, _write_datetime, datetime.fromisoformat, str),
+    date: _converted(date, _write_date, date.fromisoformat, str),
+    time: _converted(time, _write_time, time.fromisoformat, str),
+    # In a union, strings belong to another member first.
+    timedelta: dataclasses.replace(
+        _converted(timedelta, _write_timedelta, _read_timedelta, int, float, str), reads=frozenset((int, float))
+    ),
+    Decimal: _converted(
+        Decimal, lambda value: Decimal.__str__(_finite(value)), lambda text: _finite(Decimal(text)), str
+    ),
+    UUID: _converted(UUID, UUID.__str__, UUID, str),
+    bytes: _converted(bytes, lambda value: b64encode(value).decode(), lambda text: b64decode(text, validate=True), str),
+}
+
+
+def enum_codec(kind: type[Enum]) -> Codec:
+    kinds = {type(member._value_) for member in kind}
+    if not kinds <= {str, int, float, bool}:
+        raise UnsupportedAnnotation(f"the values of the enum {kind.__name__} must be str, int, float or bool")
+    return _converted(kind, lambda member: member._value_, kind, *kinds)
+
+
+def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], untyped: Codec) -> Codec:
+    """
+    The codec of a dataclass, which is restored through its constructor, or of a TypedDict.
+
+    Args:
+        untyped: the codec of entries that a TypedDict does not declare.
+    """
+
+    def convert(way: str, value: Any, levels: int) -> dict[str, Any]:
+        values = checked_container(dict, kind.__name__, value, levels)
+        if missing := next((name for name in fields if name in required and name not in values), None):
+            raise Misfit(f"has no {missing}")
+        if not values.keys() <= fields.keys() and not issubclass(kind, dict):  # a TypedDict may have more
+            raise Misfit(f"has an entry that is not a field of {kind.__name__}")
+        converted = {}
+        for name, item in values.items():
+            try:
+                entry = getattr(fields.get(name, untyped), way)(item, levels - 1)
+                converted[name if name in fields else STR_CODEC.encode(name, levels)] = entry
+            except Misfit as misfit:
+                label = name if name in fields else f"{{{len(converted)}}}"  # an unknown key may be secret
+                misfit.place = f".{label}{misfit.place}"
+                raise
+        return converted
+
+    def write(value: Any, levels: int) -> Any:
+        _require_instance(value, kind)
+        return convert("encode", {name: getattr(value, name) for name in fields}, levels)
+
+    def restore(value: JSON, levels: int) -> Any:
+        decoded = convert("decode", value, levels)
+        return _guarded(lambda values: kind(**values), decoded, f"cannot be restored as {kind.__name__}")
+
+    if issubclass(kind, dict):
+        restores = any(field.restores for field in fields.values())
+        encode = partial(convert, "encode")
+        decode = partial(convert, "decode")
+        return Codec(kind.__name__, encode, decode, frozenset((dict,)), restores)
+    return Codec(kind.__name__, write, restore, frozenset((dict,)))
+
+
+def pydantic_codec(annotation: Any, untyped: Codec, *, omits_unset: bool) -> Codec:
+    """
+    Let pydantic convert the values. A value that would come back changed from JSON is refused.
+
+    Args:
+        untyped: the codec for a container whose annotation leaves the types of its items open, such as a bare `tuple`.
+        omits_unset: leave out the unset fields of models.
+    """
+    name = annotation.__name__ if isinstance(annotation, type) else str(annotation)
+    try:
+        from pydantic import TypeAdapter
+    except ImportError:
+        raise UnsupportedAnnotation(
+            f"values of type {name} cannot be restored from JSON, unless pydantic 2 is installed"
+        ) from None
+    try:
+        adapter: Any = TypeAdapter(annotation)
+    except NameError:  # not defined yet
+        raise
+    except Exception:
+        raise UnsupportedAnnotation(f"values of type {name} cannot be restored from JSON") from None
+    # Models are written by the names of their fields where pydantic can read those (2.11), else by alias.
+    reads_names = "by_name" in inspect.signature(adapter.validate_json).parameters
+    names = {"by_alias": True, "by_name": True} if reads_names else {}
+    changed = f"is a {name} that would come back changed from JSON"
+
+    def encode(value: Any, levels: int) -> Any:
+        if isinstance(annotation, type):
+            _require_instance(value, annotation)
+        try:
+            return dump(value, levels)
+        except Misfit:
+            with suppress(Misfit):
+                encoded = untyped.encode(value, levels)
+                if comes_back(value, value, levels):  # a type table restores the value itself
+                    return encoded
+            raise
+
+    def comes_back(value: Any, stored: Any, levels: int) -> bool:
+        restored = decode(stored, levels)
+        return bool(_guarded(lambda value: _is_same(value, restored), value, "cannot be compared"))
+
+    def dump_python(value: Any) -> Any:
+        # pydantic's warnings quote the value.
+        return adapter.dump_python(value, mode="json", round_trip=True, by_alias=not reads_names, warnings=False)
+
+    def dump(value: Any, levels: int) -> Any:
+        dumped = _guarded(dump_python, value, f"cannot be written as {name}")
+        written = any_json(dumped, levels)
+        if omits_unset:
+            short = without_unset(value, written, partial(restore_unchanged, value, written))
+            if short is not written:
+                return short
+        # A SecretStr is written as asterisks, an excluded field not at all, NaN as null.
+        if not comes_back(value, written, levels):
+            raise Misfit(changed)
+        return written
+
+    def restore_unchanged(value: Any, full: JSON, short: JSON) -> Any:
+        restored = validate(short)
+        # With fewer fields, a union may choose the value's base class.
+        keeps_class = type(restored) is type(value) or type(restored) is type(validate(full))
+        if not keeps_class or not _is_same(value, restored):
+            raise Misfit(changed)
+        return restored
+
+    def validate(value: Any) -> Any:
+        text = None
+        with suppress(TypeError):  # a type table has restored a part of it
+            text = json.dumps(value) if type(value) in JSON_TYPES else None
+        # Prefer JSON text, in which even a strict model accepts a string for a UUID or datetime.
+        return adapter.validate_python(value, **names) if text is None else adapter.validate_json(text, **names)
+
+    def decode(value: JSON, levels: int) -> Any:
+        return _guarded(validate, value, f"cannot be restored as {name}")
+
+    reads = frozenset((dict,)) if hasattr(annotation, "model_fields") else JSON_TYPES - {type(None)}
+    return Codec(name, encode, decode, reads)
+
+
+def _is_same(value: Any, restored: Any) -> bool:
+    """
+    Compare a value with what came back from JSON. A model may have lost its private attributes, and the fields of a
+    subclass.
+    """
+    kind = type(restored)
+    if not hasattr(kind, "model_fields"):
+        return bool(value == restored)
+    fields = [*kind.model_fields, "model_extra"]
+    return isinstance(value, kind) and all(getattr(value, name) == getattr(restored, name) for name in fields)

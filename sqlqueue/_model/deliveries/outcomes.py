@@ -1,0 +1,251 @@
+"""
+How a run of a job ends: what a handler can say, and what is written, logged and emitted.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import NamedTuple
+
+from sqlqueue._model.text.failure import Failure, Reason, one_line
+from sqlqueue._model.text.wording import duration_text
+
+from .backoff import MAX_DURATION, read_delay
+from .delivery import Delivery
+from .throttles import Throttle
+
+__all__ = [
+    "DONE",
+    "RETURNED",
+    "SKIPPED",
+    "Discard",
+    "Fail",
+    "NotStarted",
+    "Outcome",
+    "Release",
+    "Resent",
+    "Retry",
+    "Rewrite",
+    "Status",
+    "Suspended",
+    "Suspension",
+    "Throttled",
+    "cause_of",
+    "discard_as_replaced",
+    "fail_if_too_late",
+]
+
+
+class Release(Exception):
+    """
+    Raise it (or return it) to put the job back on the queue without using an attempt.
+
+    The writes of a transactional handler are rolled back.
+
+    Args:
+        delay: seconds or a timedelta until the job is due again, or the value of a Retry-After header. A negative one
+            means now.
+    """
+
+    def __init__(self, delay: float | timedelta | str = 0) -> None:
+        self.delay: float = read_delay(delay)
+        super().__init__(f"released by its handler for {duration_text(self.delay)}")
+
+
+class Suspension(NamedTuple):
+    """
+    What a suspended job waits for.
+    """
+
+    kind: str
+    ends: float
+    """When it ends at the latest, by the clock of the delivery."""
+    keys: tuple[str, ...] = ()
+    """The stored keys of the signals and mailboxes that it waits for."""
+    batches: tuple[int, ...] = ()
+    """The batches of the joins that it waits in."""
+
+
+class Suspended(Release):
+    """
+    Ends a run that has reached a wait. For middleware it is a release.
+    """
+
+    def __init__(self, wait: Suspension, delay: float) -> None:
+        super().__init__()
+        self.wait = wait
+        self.delay = min(max(delay, 0.0), MAX_DURATION)
+        self.args = (f"suspended for a {wait.kind}",)  # not its name, which may hold an argument
+
+
+class Throttled(Release):
+    """
+    Ends a run that a rate limit or a circuit breaker has refused, which parks the job. For middleware it is a release.
+
+    Args:
+        delay: the job cannot start sooner.
+    """
+
+    def __init__(self, throttle: Throttle, delay: float) -> None:
+        super().__init__()
+        self.throttle = throttle
+        self.delay = min(max(delay, 0.0), MAX_DURATION)
+        self.args = (f"waits for its {throttle.label}",)
+
+
+class Retry(Exception):
+    """
+    Raise it (or return it) to end this attempt as failed, whatever `retry_on` says.
+
+    After the last attempt the job fails. The writes of a transactional handler are rolled back.
+
+    With `raise Retry(delay=60) from error`, or inside an `except` block, that error is the one that is recorded.
+
+    Args:
+        delay: until the next attempt, as for `Release`. Without it, the job's backoff applies.
+    """
+
+    def __init__(self, delay: float | timedelta | str | None = None) -> None:
+        self.delay: float | None = None if delay is None else read_delay(delay)
+        super().__init__("its handler has asked for another attempt")
+
+
+class Rewrite(NamedTuple):
+    """
+    What a task's own retry writes into its row.
+    """
+
+    payload: str
+    queue: str
+    priority: int
+    deadline: datetime | None
+    timeout: float | None
+
+
+class Resent(Retry):
+    """
+    A task has sent its own message again. Its library counts the retries, so the row gains an attempt.
+    """
+
+    def __init__(self, delay: float, rewrite: Rewrite) -> None:
+        super().__init__()
+        self.delay = delay  # a countdown may be longer than a `Retry` can ask for
+        self.rewrite = rewrite
+
+
+class Fail(Exception):
+    """
+    Raise it (or return it) to move the job to the failed table now, even if it has attempts left.
+
+    The writes of a transactional handler are rolled back.
+    """
+
+    def __init__(self, reason: str = "failed by its handler") -> None:
+        super().__init__(reason)
+
+
+class Discard(Exception):
+    """
+    Raise it (or return it) to delete the job.
+
+    It counts neither as done nor as failed. The writes of a transactional handler are rolled back.
+    """
+
+
+class NotStarted(Exception):
+    """
+    No transaction could be opened for the handler. It has done nothing, so the job is tried again.
+    """
+
+
+class Status(StrEnum):
+    """
+    How a delivery ended, in one word.
+    """
+
+    DONE = "done"
+    RETRYING = "retrying"
+    FAILED = "failed"
+    RELEASED = "released"
+    RETURNED = "returned"  # it had not started
+    DISCARDED = "discarded"
+    SKIPPED = "skipped"  # its batch was cancelled or stopped before it started
+    LOST = "lost"  # another claim has the job, so nothing was written
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """
+    How a delivery ended, and everything that has to be written, logged and emitted about it.
+    """
+
+    status: Status
+    delay: float = 0.0
+    """Seconds until the job is due again, if it is retried or released."""
+    failure: Failure | None = None
+    """What went wrong in a failed attempt."""
+    note: str = ""
+    """What the log says beside the status."""
+    error: BaseException | None = field(default=None, repr=False, compare=False)
+    """The exception, for the log. None if the job has a sensitive argument."""
+    timed_out: bool = False
+    """The timeout ended while the handler ran."""
+    committed: bool = False
+    """The transaction of a transactional handler has written it already."""
+    asked_delay: float | None = None
+    """The delay of a `Retry`, which holds for all jobs of a chunk."""
+    is_reported: bool = False
+    """The run has sent its failure to an error tracker."""
+    lacked_connection: bool = False
+    """The run could not connect to the database."""
+    rewrite: Rewrite | None = field(default=None, repr=False)
+    wait: Suspension | None = field(default=None, repr=False)
+    throttle: Throttle | None = field(default=None, repr=False)
+    """What a released job is parked for."""
+
+
+DONE = Outcome(Status.DONE)
+RETURNED = Outcome(Status.RETURNED, note="not started")
+SKIPPED = Outcome(Status.SKIPPED)
+
+
+def cause_of(error: BaseException) -> BaseException:
+    """
+    Return the error that a `Retry` was raised for. Any other error is returned as it is.
+    """
+    if not issubclass(type(error), Retry):
+        return error
+    cause = error.__cause__ if error.__suppress_context__ else error.__context__
+    return error if cause is None else cause
+
+
+def discard_as_replaced(outcome: Outcome, replacement: int) -> Outcome:
+    """
+    The outcome of a job that would have returned to the queue, had it not been replaced. It keeps the run's error.
+    """
+    note = f"replaced by job {replacement}"
+    if outcome.status is Status.RETRYING:
+        # A free retry has no failure. Its note names the error after the delay.
+        error = outcome.note.partition(": ")[2] if outcome.failure is None else one_line(outcome.failure.last_error)
+        note += f"; the attempt had failed with {error}"
+    return replace(outcome, status=Status.DISCARDED, note=note, delay=0.0, rewrite=None, wait=None, throttle=None)
+
+
+def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
+    """
+    Return the outcome, or what `on_deadline` says if the job's deadline passes before it would be due again.
+    """
+    if outcome.status not in (Status.RETRYING, Status.RELEASED) or not delivery.expires_within(outcome.delay):
+        return outcome
+    text = "its deadline comes before the next attempt"
+    if delivery.is_discarded_if_late:
+        note = text if outcome.failure is None else f"{text}: {one_line(outcome.failure.last_error)}"
+        return Outcome(Status.DISCARDED, note=note)
+    if outcome.failure is None:
+        last = f"; the last error was: {delivery.last_error}" if delivery.last_error else ""
+        failure = Failure(Reason.DEADLINE_EXCEEDED, None, text + last)
+        return replace(outcome, status=Status.FAILED, failure=failure, note=text)
+    late = replace(outcome.failure, reason=Reason.DEADLINE_EXCEEDED)
+    return replace(outcome, status=Status.FAILED, failure=late, note=f"{text}: {one_line(late.last_error)}")

@@ -1,0 +1,178 @@
+"""
+Whose fault a failed run was, and what that costs the job. Single jobs, chunks and relays all decide it here.
+
+The code that catches an error classifies it, by its error code or by where it occurred. Nothing here reads its text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from .arguments.encryption import MissingKey, TamperedValue
+from .deliveries.backoff import Exponential, delay_after
+from .deliveries.delivery import Delivery
+from .deliveries.findings import Fault
+from .deliveries.outcomes import Fail, Outcome, Status, fail_if_too_late
+from .jobs.registry import Registry
+from .logs import log
+from .runs.held_job import HeldJob
+from .text.failure import Failure, Reason, one_line
+from .text.wording import duration_text
+
+__all__ = [
+    "MISSING_KEY",
+    "OUTAGE_BACKOFF",
+    "RESOURCE_BACKOFF",
+    "RETRY_DELAY",
+    "SETUP_RETRY_DELAY",
+    "blame",
+    "fault_of",
+    "judge_undecrypted",
+    "refuse",
+    "retry_for_free",
+    "use_attempt",
+    "wait_for_broker",
+    "wait_or_fail",
+]
+
+MAX_FREE_RETRIES = 10
+"""A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
+RETRY_DELAY = 1.0
+"""The retry delay of a job that is not at fault, if no backoff applies."""
+SETUP_RETRY_DELAY = 5.0
+"""The retry delay after the lifespan or a child process failed to start. Each try runs the application's start-up."""
+LOST_RUN_DELAY = 10.0  # with the free retries, longer than the locks of a vanished worker last with the default lease
+CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
+RESOURCE_BACKOFF = Exponential(base=1, cap=60, jitter=0)
+"""Applies while a worker lacks what the job needs: a connection, or an encryption key."""
+OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
+"""Applies while a broker does not accept a message."""
+MIN_REFUSED_DELAY = 0.25
+MISSING_KEY = "missing encryption key"
+WAIT_REASONS = {
+    Fault.UNKNOWN: "failed call of its chunk",
+    Fault.CONFLICT: "conflict with another transaction",
+    Fault.FAILOVER: "failover",
+    Fault.LOST_RUN: "lock timeout beside a vanished worker",
+    Fault.NO_CONNECTION: "lack of connections",
+}
+
+
+def fault_of(jobs: int) -> Fault:
+    """
+    The fault for an error without an outside cause. A job is only blamed if it ran alone.
+
+    Args:
+        jobs: how many jobs shared the call or the send that failed.
+    """
+    return Fault.OWN if jobs == 1 else Fault.UNKNOWN
+
+
+def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> Fault:
+    """
+    Decide whose fault the error of one call was.
+
+    Args:
+        cause: a conflict, a failover, a lost run or a lack of connections, if the error came from one.
+    """
+    if cause is None or not all(_may_retry_for_free(registry, job, cause) for job in jobs):
+        return fault_of(len(jobs))
+    return cause
+
+
+def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
+    starts_once = job.delivery.max_attempts == 1 or registry.handler_options(job.delivery.name).on_worker_lost == "fail"
+    starts_once |= registry.is_task(job.delivery.name)  # its library has decided on the error already
+    # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual
+    # promises.
+    return job.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
+
+
+def use_attempt(
+    registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None
+) -> Outcome:
+    """
+    The outcome of a job's own fault.
+
+    Args:
+        delay: seconds until the next attempt, instead of the backoff.
+    """
+    text = one_line(failure.message if failure.reason is Reason.FAILED_BY_JOB else failure.last_error)
+    if is_final or delivery.last_attempt:
+        return Outcome(Status.FAILED, failure=failure, note=text, asked_delay=delay)
+    pause = delay_after(registry.backoff(delivery.name), delivery.attempt) if delay is None else delay
+    retry = Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay)
+    return fail_if_too_late(delivery, retry)
+
+
+def retry_for_free(
+    registry: Registry, jobs: Sequence[HeldJob], fault: Fault, why: str, *, delay: float | None = None
+) -> list[Outcome]:
+    """
+    The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
+    """
+    if fault is Fault.QUEUE:
+        note = f"again in {RETRY_DELAY:g} s, there was no transaction for it: {why}"
+        return [Outcome(Status.RETRYING, RETRY_DELAY, note=note)] * len(jobs)
+    for job in jobs:
+        job.learn(free_retries=job.findings.free_retries + 1)
+        job.note(wait_reason=WAIT_REASONS[fault])
+    if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
+        delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
+    elif delay is None:
+        count = max(job.findings.free_retries for job in jobs)
+        policy = RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name)
+        delay = delay_after(policy, count)
+        if fault is Fault.CONFLICT:
+            delay = min(delay, CONFLICT_BACKOFF(count))
+    outcomes = []
+    for job in jobs:
+        # A job must not miss its deadline for a fault that is not its own.
+        pause = 0.0 if job.delivery.expires_within(delay) else delay
+        note = f"again in {pause:.1f} s without using an attempt, after a {WAIT_REASONS[fault]}: {why}"
+        outcomes.append(Outcome(Status.RETRYING, pause, note=note))
+    return outcomes
+
+
+def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcome:
+    """
+    The outcome of a job whose arguments cannot be decrypted.
+
+    No handler can cause a missing key, so it may wait without limit.
+    """
+    if isinstance(error, TamperedValue):
+        return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
+    job.learn(key_misses=job.findings.key_misses + 1)
+    job.note(wait_reason=MISSING_KEY)
+    delay = delay_after(RESOURCE_BACKOFF, job.findings.key_misses)
+    delay = MIN_REFUSED_DELAY if job.delivery.expires_within(delay) else delay  # another worker may have the key
+    log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", *job.label, delay, error, job=job.delivery)
+    return Outcome(Status.RELEASED, delay, note=str(error))
+
+
+def refuse(reason: str) -> Outcome:
+    """
+    The outcome of a message that its broker rejected when it was sent alone.
+    """
+    failure = Failure.from_exception(Fail(reason), Reason.FAILED_BY_JOB)
+    return Outcome(Status.FAILED, failure=failure, note=one_line(failure.message))
+
+
+def wait_for_broker(delivery: Delivery, delay: float) -> Outcome:
+    """
+    The outcome of a message that its broker cannot take now. No handler can cause that, so it may wait without limit.
+    """
+    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))
+
+
+def wait_or_fail(job: HeldJob, reason: str, *, waited: float, limit: float) -> Outcome:
+    """
+    The outcome of a broker's answer that is the message's own fault only if it lasts, such as an unknown topic.
+
+    Args:
+        waited: seconds since the first such answer.
+    """
+    if waited >= limit:
+        return refuse(reason)
+    job.note(wait_reason="refusal of its broker")
+    return wait_for_broker(job.delivery, min(max(waited, MIN_REFUSED_DELAY), OUTAGE_BACKOFF.cap, limit - waited))

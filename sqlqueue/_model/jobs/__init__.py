@@ -1,0 +1,3 @@
+"""
+Jobs as an application defines and pushes them: their options, chains and batches, and the registry.
+"""

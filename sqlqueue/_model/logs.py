@@ -1,0 +1,140 @@
+"""
+Logging that cannot affect a job's outcome.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import logging
+import warnings
+from collections.abc import Mapping
+from contextvars import ContextVar
+from typing import Any, Protocol
+
+from .text.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
+
+__all__ = [
+    "JOB_FIELDS",
+    "LOG_AGAIN_AFTER",
+    "JobWarnings",
+    "fields_of",
+    "job_log",
+    "log",
+    "log_ended",
+    "logged_shard",
+    "warn",
+]
+
+JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
+LOG_AGAIN_AFTER = 60.0  # seconds after which an error that persists is logged again
+
+logged_shard: ContextVar[str | None] = ContextVar("sqlqueue_shard", default=None)
+"""Set in the threads of a shard's worker, whose lines then name it."""
+
+
+class Attempt(Protocol):
+    id: int
+    name: str
+    queue: str
+    attempt: int
+
+
+def fields_of(job: Attempt) -> dict[str, Any]:
+    """
+    The attributes by which a log record names its job.
+    """
+    return dict(zip(JOB_FIELDS, (job.id, job.name, job.queue, job.attempt), strict=True))
+
+
+class QuietLogger:
+    """
+    A logger that suppresses all exceptions from its handlers and filters, and truncates huge values.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._logger = logging.getLogger(name)
+
+    def speaks(self, level: int) -> bool:
+        """
+        Whether this level is enabled.
+        """
+        return self._logger.isEnabledFor(level)
+
+    def log(self, level: int, text: str, *values: object, job: Attempt | None = None, **options: Any) -> None:
+        with contextlib.suppress(BaseException):
+            if job is not None:
+                options["extra"] = fields_of(job)
+            if (shard := logged_shard.get()) is not None:
+                text = f"shard {shard}: {text}"
+                options["extra"] = {**options.get("extra", {}), "shard": shard}
+            self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
+
+    def info(self, text: str, *values: object) -> None:
+        self.log(logging.INFO, text, *values)
+
+    def warning(self, text: str, *values: object, job: Attempt | None = None) -> None:
+        self.log(logging.WARNING, text, *values, job=job)
+
+    def debug(self, text: str, *values: object) -> None:
+        self.log(logging.DEBUG, text, *values)
+
+    def error(self, text: str, *values: object, job: Attempt | None = None) -> None:
+        self.log(logging.ERROR, text, *values, job=job)
+
+
+def _truncated(value: object) -> object:
+    if isinstance(value, str | BaseException):
+        text = str(value)
+        if len(text) > LOGGED_TRACEBACK_LENGTH:
+            return clean_text(text, LOGGED_MESSAGE_LENGTH)
+    return value
+
+
+log = QuietLogger("sqlqueue")
+job_log = QuietLogger("sqlqueue.jobs")
+
+
+class JobWarnings:
+    """
+    Warnings about the code of a job, which each of its runs would repeat.
+    """
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[str, str]] = set()
+
+    def warn_once(self, job: Attempt, text: str) -> None:
+        """
+        Log a text once for each job name.
+        """
+        if (job.name, text) not in self._logged:
+            self._logged.add((job.name, text))
+            log.warning("job %d (%s) %s", job.id, job.name, text, job=job)
+
+
+def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error: BaseException | None = None) -> None:
+    """
+    Log how one attempt at a job has ended.
+
+    The job's name is part of the format string, because error trackers group records by that.
+
+    Args:
+        job: the `JOB_FIELDS`.
+        error: its traceback goes with the record.
+    """
+    name = str(_truncated(str(job["job_name"])))  # a damaged row can hold anything
+    escaped = name.replace("%", "%%")
+    extra = {**job, "job_name": name}
+    job_log.log(level, f"{status} %d {escaped}%s", job["job_id"], text, extra=extra, exc_info=error)
+
+
+def warn(message: str) -> None:
+    """
+    Warn at the line of the application that has called sqlqueue.
+    """
+    frame = inspect.currentframe()
+    level = 1
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
+        frame = frame.f_back
+        level += 1
+    warnings.warn(message, stacklevel=level)

@@ -1,0 +1,80 @@
+"""
+The protocols through which a `HandlerRun` uses objects of the layers above it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, ParamSpec, Protocol, TypeVar
+
+from .steps import StepRunner
+
+__all__ = ["BlockingCaller", "EnqueueSessions", "OtherLoop", "RunTransaction", "StepSource", "TimeoutWatch"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class TimeoutWatch(Protocol):
+    """
+    Enforces the timeout of one run. `Watch` in `_execution/timeouts.py` documents the members.
+    """
+
+    fired: bool
+    due: float
+
+    def shielded(self, call: Callable[P, T], /) -> Callable[P, T]: ...
+    def was_raised_here(self) -> bool: ...
+    def raise_if_due(self) -> None: ...
+
+
+class BlockingCaller(Protocol):
+    """
+    Makes a synchronous call for a coroutine, in another thread or in a greenlet.
+    """
+
+    def run(self, call: Callable[[], T], /) -> Awaitable[T]: ...
+
+
+class OtherLoop(Protocol):
+    """
+    An event loop in another thread, on which synchronous code can have something awaited.
+    """
+
+    def run(self, work: Awaitable[T], /) -> T: ...
+
+
+class StepSource(Protocol):
+    """
+    Creates the `StepRunner` of a run on demand, because most runs have no steps.
+    """
+
+    def step_runner(self) -> StepRunner: ...
+
+
+class RunTransaction(Protocol):
+    """
+    The open transaction of a handler or a step, as a checkpoint sees it.
+    """
+
+    blocking_calls: BlockingCaller | None
+    """What `commit_page` has to be called through, if the session is async."""
+
+    def commit_page(self, operation: Callable[[Any, Any], object], /) -> None:
+        """
+        Run `operation(connection, tables)` in the transaction, commit, and begin the next one.
+        """
+
+
+class EnqueueSessions(Protocol):
+    """
+    The sessions in which a run has enqueued. `RunSessions` in `_producer/run_sessions.py` documents the members.
+    """
+
+    @property
+    def has_uncommitted_jobs(self) -> bool: ...
+    @property
+    def needs_await(self) -> bool: ...
+    def handler_returned(self) -> None: ...
+    def close(self) -> None: ...
+    def checked_ending(self, error: BaseException | None, /) -> BaseException | None: ...

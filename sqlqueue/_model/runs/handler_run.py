@@ -1,0 +1,205 @@
+"""
+One call of a handler, and the host that it runs in.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ParamSpec, Protocol, TypeVar
+
+from sqlqueue._model.arguments.signature import Signature
+from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.deliveries.throttles import Throttle
+
+from .collaborators import BlockingCaller, EnqueueSessions, OtherLoop, RunTransaction, StepSource, TimeoutWatch
+from .held_job import HeldJob
+
+__all__ = ["HandlerRun", "Host", "Store"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Store(Protocol):
+    """
+    Short transactions beside the handler's.
+    """
+
+    def read(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
+        """
+        Run `operation(connection, tables)` in a transaction that reads. With `autocommit` its statements need none.
+        """
+
+    def write(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
+        """
+        Run `operation(connection, tables)` in a transaction, again after a conflict.
+
+        With `autocommit` its one statement may commit by itself.
+        """
+
+
+class Host(Protocol):
+    """
+    Where a handler runs: a worker, the child process of an isolated job, or the testing kit.
+
+    The defaults suit a host without a database.
+    """
+
+    store: Store | None = None
+    """Where checkpoints and built-in middleware write."""
+    watch: Any = None
+    """The worker's `SnapshotWatch`, by which built-in middleware moves busy keys into the journal."""
+    grace: Grace = staticmethod(cautious_grace)
+    """For how long built-in middleware leaves a slot to a job whose lease has expired."""
+    shard: str | None = None
+    worker: str | None = None
+    """The name of a real worker. The sessions of its jobs are marked with it."""
+    pid: int | None = None
+    """The id of the process in which it runs handlers."""
+    is_stopping: bool = False
+    is_child: bool = False
+    """Its process may be killed in the middle of a run."""
+    ignores_limits: bool = False
+    """Rate limits, concurrency limits and circuit breakers let every job pass, as in `queue.inline()`."""
+    test_connection: Any = None
+    """The connection given to `queue.drain(connection)`. Its transaction belongs to the test."""
+    open_session: Callable[[Any, Any], Any] | None = None
+    """Opens the session of a step, if not in the usual way."""
+
+    def renew(self, held: HeldJob, /) -> bool:
+        """
+        Extend the lease now. Returns False if it is lost.
+        """
+        return False
+
+    def save_checkpoint(self, run: HandlerRun, cursor: str, /) -> None:
+        if run.transaction is not None:
+            run.transaction.commit_page(lambda connection, tables: None)
+        run.cursor = cursor
+
+    def report_progress(self, held: HeldJob, /) -> None:
+        """
+        Called when `held.progress` has changed.
+        """
+        return
+
+    def report_state(self) -> None:
+        """
+        Called before a step that a child process may not survive.
+        """
+        return
+
+    def postpone_kill(self, seconds: float) -> None:
+        """
+        Called when a handler has ended after its timeout, and a child process needs this long to report that.
+        """
+        return
+
+
+@dataclass(slots=True, eq=False)
+class HandlerRun:
+    """
+    One call of a handler with its middleware. Only the code of that call uses it.
+    """
+
+    held: HeldJob
+    host: Host
+    members: Sequence[HeldJob] = ()
+    """The jobs whose items a chunked handler gets, `held` first."""
+    item_outcomes: Mapping[int, Outcome] | None = None
+    """What that handler has said about single items."""
+    arguments: dict[str, Any] | None = field(default=None, repr=False)
+    """The restored arguments, until the run has ended."""
+    signature: Signature | None = None
+    """Supplies the defaults of arguments that were left out. None for a chunked handler."""
+    is_sensitive: bool = False
+    """An error may quote a `Sensitive` argument of the job or of a step."""
+    layers: Sequence[object] = ()
+    """Its middleware, the outermost first. A rate limit removes itself and what is outside of it."""
+    permits: Mapping[object, Throttle] | None = None
+    """By middleware, the rate limits that have let it pass."""
+    retried_error: type[BaseException] | None = None
+    """The class of the last error after which a step is tried again. Middleware sees only a release."""
+    saw_lost: bool = False
+    """The handler has asked whether the lease is lost, and the last answer was yes."""
+    fault: Fault | None = None
+    """Whose fault it was that the handler's transaction was rolled back, or that the run got no connection."""
+
+    cursor: str | None = None
+    """The last checkpoint, as JSON."""
+    resumed_at: tuple[str | None, int] | None = None
+    """The cursor and the attempt before this run's first checkpoint."""
+    halted_by: Exception | None = None
+    """Why a checkpoint or a step has ended the run."""
+    is_halt_final: bool = False
+    """That error fails the job, whatever attempts are left."""
+    connected: threading.Event | None = None
+    """Set when a transactional handler has got its connection."""
+
+    watch: TimeoutWatch | None = None
+    """Set when a handler with a timeout starts."""
+    blocking_calls: BlockingCaller | None = None
+    """Set for an async handler, and only then."""
+    task: asyncio.Task[Any] | None = None
+    """The task of an async handler, while that runs."""
+    loop: OtherLoop | None = None
+    """Where the middleware of a plain handler awaits."""
+    step_source: StepSource | None = None
+    """Set until the run has ended."""
+    transaction: RunTransaction | None = None
+    """Set while a handler or a step that takes a session runs."""
+    sessions: EnqueueSessions | None = None
+    """Set once the run needs them."""
+
+    @property
+    def delivery(self) -> Delivery:
+        return self.held.delivery
+
+    @property
+    def has_advanced(self) -> bool:
+        """
+        Whether a checkpoint of this run has moved the cursor.
+        """
+        return self.resumed_at is not None and self.cursor != self.resumed_at[0]
+
+    @property
+    def is_async(self) -> bool:
+        return self.blocking_calls is not None
+
+    @property
+    def timed_out(self) -> bool:
+        return self.watch is not None and self.watch.fired
+
+    @property
+    def must_end(self) -> bool:
+        """
+        Whether the run has timed out or lost its job, or its worker has ended it.
+        """
+        return self.timed_out or self.held.lost or self.held.outcome is not None
+
+    def complete_arguments(self) -> dict[str, Any]:
+        """
+        Return a copy of the arguments, with defaults for those that were left out.
+        """
+        arguments = self.arguments
+        if arguments is None:
+            return {}
+        return dict(arguments) if self.signature is None else self.signature.complete(arguments)
+
+    def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
+        """
+        Wrap a call so that the timeout cannot interrupt it half-way, on a connection that the worker uses next.
+        """
+        return call if self.watch is None else self.watch.shielded(call)
+
+    def in_thread(self, call: Callable[[], T]) -> Awaitable[T]:
+        """
+        Make a blocking call without blocking the event loop.
+        """
+        return asyncio.to_thread(call) if self.blocking_calls is None else self.blocking_calls.run(call)

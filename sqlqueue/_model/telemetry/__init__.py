@@ -1,0 +1,3 @@
+"""
+Events and traces. Neither can change a job's outcome.
+"""

@@ -1,3 +1,0 @@
-"""
-The state of a claimed job in memory: its lease, each call of its handler, and the host that serves both.
-"""
