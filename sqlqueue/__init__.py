@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from ._admin.records import JobRecord
     from ._admin.step_queries import SignalInfo, StepInfo
     from ._admin.workers import WorkerInfo
-    from ._finished.attempts import AttemptError
-    from ._finished.statistics import JobStats
+    from ._features.finished.attempts import AttemptError
+    from ._features.finished.statistics import JobStats
     from ._model.arguments.serialization import Sensitive
     from ._model.arguments.signature import supplies
     from ._model.deliveries.backoff import Exponential, Fixed, Steps
@@ -125,8 +125,8 @@ _HOMES = {
     "._admin.records": ("JobRecord",),
     "._admin.step_queries": ("SignalInfo", "StepInfo"),
     "._admin.workers": ("WorkerInfo",),
-    "._finished.attempts": ("AttemptError",),
-    "._finished.statistics": ("JobStats",),
+    "._features.finished.attempts": ("AttemptError",),
+    "._features.finished.statistics": ("JobStats",),
     "._model.deliveries.backoff": ("Exponential", "Fixed", "Steps"),
     "._model.runs.context": ("JobContext", "RetryingSteps", "current_job"),
     "._model.runs.held_job": ("Progress",),

@@ -35,7 +35,8 @@ from ._database.connections.sessions import session_first
 from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
 from ._deprecated import QueueNames
-from ._finished.statistics import JobStats
+from ._features.finished.statistics import JobStats
+from ._features.steps.signals import KEEP_SECONDS
 from ._model.arguments.encryption import Keyring
 from ._model.arguments.json_codecs import JSON
 from ._model.deliveries.backoff import Backoff, seconds
@@ -81,7 +82,6 @@ from ._schedules.declared import DeclaredSchedules
 from ._schedules.rules import cron_rule, interval_rule
 from ._schedules.schedules import Schedules
 from ._schedules.values import Schedule, make_schedule
-from ._steps.signals import KEEP_SECONDS
 from .errors import OptionError, RegistrationError
 from .events import Event
 from .relay import Destination, Relay

@@ -10,7 +10,7 @@ from datetime import datetime
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._workflows.counts import Change
+from sqlqueue._features.workflows.counts import Change
 
 __all__ = ["BatchInfo", "get_batch", "list_batches"]
 

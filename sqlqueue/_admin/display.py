@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._finished.attempts import AttemptError
+from sqlqueue._features.finished.attempts import AttemptError
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN
 from sqlqueue._model.runs.steps import Kind

@@ -15,12 +15,12 @@ from sqlqueue._database import after, database_of, in_groups
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.versions import has_v2
-from sqlqueue._finished.expiry import delete_expired
-from sqlqueue._finished.statistics import KEPT_SECONDS
+from sqlqueue._features.finished.expiry import delete_expired
+from sqlqueue._features.finished.statistics import KEPT_SECONDS
+from sqlqueue._features.steps.records import delete_steps
+from sqlqueue._features.unique.freeing import LONGEST_AGO, MAX_DELETED, expired_keys
+from sqlqueue._features.unique.freeing import delete_expired as delete_expired_keys
 from sqlqueue._lifecycle.retries import forget_failed
-from sqlqueue._steps.records import delete_steps
-from sqlqueue._unique.freeing import LONGEST_AGO, MAX_DELETED, expired_keys
-from sqlqueue._unique.freeing import delete_expired as delete_expired_keys
 
 __all__ = ["prune_failed", "prune_finished", "prune_keys", "prune_statistics"]
 

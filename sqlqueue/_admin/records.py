@@ -15,8 +15,10 @@ import sqlalchemy as sa
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._database.versions import has_v2, missing_job_columns
 from sqlqueue._driver.states import Reservation
-from sqlqueue._finished.attempts import AttemptError, read_errors
-from sqlqueue._finished.recording import redacted
+from sqlqueue._features.finished.attempts import AttemptError, read_errors
+from sqlqueue._features.finished.recording import redacted
+from sqlqueue._features.waiting.gates import WAIT_MARKS
+from sqlqueue._features.workflows.nesting import RETRIED
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN, from_json
 from sqlqueue._model.arguments.task_payloads import plain_arguments
@@ -26,8 +28,6 @@ from sqlqueue._model.jobs.stored_keys import fair_key_in
 from sqlqueue._model.jobs.workflows import jobs_in, unpack
 from sqlqueue._model.runs.held_job import Progress
 from sqlqueue._model.text.failure import NOT_RECORDED
-from sqlqueue._waiting.gates import WAIT_MARKS
-from sqlqueue._workflows.nesting import RETRIED
 from sqlqueue.errors import ArgumentError, SqlQueueError
 
 from .states import FINISHED, is_kept, state_of

@@ -18,11 +18,11 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2
 from sqlqueue._driver.edit import update_by_key
 from sqlqueue._driver.states import has_lease
+from sqlqueue._features.unique.taking import is_unheld, kept
 from sqlqueue._model.arguments.encryption import KEYED_PREFIX, MissingKey, TamperedValue
 from sqlqueue._model.arguments.serialization import RESERVED
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import CALLBACKS, replace_payloads
-from sqlqueue._unique.taking import is_unheld, kept
 from sqlqueue.errors import ArgumentError, NotConfigured
 
 __all__ = ["KeyUse", "Reencrypted", "encrypted_columns", "reencrypt"]

@@ -15,14 +15,14 @@ from sqlqueue._database import now
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.states import has_lease
-from sqlqueue._finished.statistics import JobStats, read_job_stats
+from sqlqueue._features.finished.statistics import JobStats, read_job_stats
+from sqlqueue._features.steps.children import parent_of
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import from_json, read_value
 from sqlqueue._model.deliveries.backoff import seconds
 from sqlqueue._model.deliveries.own_headers import CHILD, STEPS
 from sqlqueue._model.jobs.options import Key, check_id, check_integer, check_queue_name
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._steps.children import parent_of
 from sqlqueue.errors import ArgumentError
 
 from .job_filter import JobFilter

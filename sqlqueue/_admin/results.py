@@ -16,7 +16,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.versions import require_v2
-from sqlqueue._finished.expiry import TOMBSTONE
+from sqlqueue._features.finished.expiry import TOMBSTONE
 from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
 from sqlqueue._model.arguments.serialization import read_value
 from sqlqueue._model.deliveries.backoff import seconds

@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from sqlqueue._features.steps.forgetting import StepRow
 from sqlqueue._lifecycle.rewinding import Rewind
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.forgetting import StepRow
 
 __all__ = ["describe_rewind"]
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._database import now
 from sqlqueue._database.schema import FAR, Tables, built_once
 from sqlqueue._driver.states import SUSPENSIONS, has_lease, is_parked, waits_for
-from sqlqueue._finished.expiry import TOMBSTONE
+from sqlqueue._features.finished.expiry import TOMBSTONE
 from sqlqueue.errors import OptionError
 
 __all__ = [

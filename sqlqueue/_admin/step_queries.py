@@ -16,13 +16,13 @@ import sqlalchemy as sa
 from sqlqueue._database import in_groups
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._database.versions import has_v4
+from sqlqueue._features.steps.mailboxes import kind_of_row
+from sqlqueue._features.steps.records import SECRET, WAITING, split_name
+from sqlqueue._features.steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN, read_value
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import NOT_RECORDED, one_line
-from sqlqueue._steps.mailboxes import kind_of_row
-from sqlqueue._steps.records import SECRET, WAITING, split_name
-from sqlqueue._steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["SignalInfo", "StepInfo", "jobs_with_key", "list_steps", "open_waits", "untaken_signals"]

@@ -14,10 +14,10 @@ from sqlqueue._database import MAX_IDS_PER_STATEMENT, now
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._database.versions import has_v4
+from sqlqueue._features.steps.children import unfinished_batches
+from sqlqueue._features.steps.records import delete_steps, without_jobs
+from sqlqueue._features.steps.signals import delete_expired_signals
 from sqlqueue._lifecycle.suspensions import wake_parents
-from sqlqueue._steps.children import unfinished_batches
-from sqlqueue._steps.records import delete_steps, without_jobs
-from sqlqueue._steps.signals import delete_expired_signals
 
 __all__ = ["StepSweeps"]
 

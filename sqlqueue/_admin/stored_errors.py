@@ -11,8 +11,8 @@ import sqlalchemy as sa
 from sqlqueue._database import has_steps, in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
+from sqlqueue._features.steps.records import FAILED, split_name
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.records import FAILED, split_name
 
 from .failed_queries import Conditions
 

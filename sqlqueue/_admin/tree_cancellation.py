@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.steps.descendants import joins_of, read_level
 from sqlqueue._lifecycle.cancelling import Cancelled
-from sqlqueue._steps.descendants import joins_of, read_level
 from sqlqueue.errors import LockTimeout
 
 __all__ = ["TreeCancellation"]

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import SUSPENSIONS, WAIT_PREFIX, Reservation
-from sqlqueue._waiting.gates import name_of_gate
+from sqlqueue._features.waiting.gates import name_of_gate
 
 from .display import subject_of
 from .records import JobRecord

@@ -11,9 +11,9 @@ import sqlalchemy as sa
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import Reservation
+from sqlqueue._features.waiting.gates import find_blockers
+from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._model.arguments.serialization import HIDDEN
-from sqlqueue._waiting.gates import find_blockers
-from sqlqueue._workflows.nesting import stopped_batches
 
 from .display import describe_wait
 from .records import JobRecord

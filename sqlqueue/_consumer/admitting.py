@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from sqlqueue._driver.claim import undo_lease
+from sqlqueue._features.unique.freeing import free_keys_at_start
+from sqlqueue._features.waiting.gate import gated
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._unique.freeing import free_keys_at_start
-from sqlqueue._waiting.gate import gated
 
 from .chunking import Chunker
 from .lanes import Lane

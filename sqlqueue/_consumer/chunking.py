@@ -11,10 +11,10 @@ from itertools import takewhile
 from operator import attrgetter
 
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
+from sqlqueue._features.waiting.gate import keys_of
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.jobs.chunked import significant_headers
-from sqlqueue._waiting.gate import keys_of
 from sqlqueue.errors import ArgumentError
 
 from .lanes import Lane

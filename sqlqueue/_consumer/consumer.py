@@ -12,13 +12,13 @@ from collections.abc import Callable
 from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.waiting.locked_keys import LockedKeys
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.throttles.pacer import Pacer
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.grace import Grace, no_grace
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.telemetry.event_bus import Listeners
-from sqlqueue._waiting.locked_keys import LockedKeys
-from sqlqueue._waiting.pacer import Pacer
-from sqlqueue._waiting.snapshots import SnapshotWatch
 
 from .finding.finder import Finder
 from .job_source import JobSource

@@ -20,9 +20,9 @@ from sqlqueue._database.schema import FAR, Tables
 from sqlqueue._driver.edit import store_json
 from sqlqueue._driver.renew import extend_leases, lost_leases
 from sqlqueue._driver.states import has_lease, lease_end, leased_by
+from sqlqueue._features.waiting.holds import renew_holds
 from sqlqueue._model.arguments.serialization import to_json
 from sqlqueue._model.runs.held_job import Progress
-from sqlqueue._waiting.holds import renew_holds
 
 from .lanes import Lane, find_lanes, in_lane
 

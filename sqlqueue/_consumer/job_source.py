@@ -19,13 +19,13 @@ from sqlqueue._database.errors import may_be_of_one_row
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import FAR
 from sqlqueue._driver.claim import undo_lease
+from sqlqueue._features.waiting.admission import Flushed
+from sqlqueue._features.waiting.locked_keys import LockedKeys
+from sqlqueue._features.waiting.throttles.pacer import Pacer
 from sqlqueue._lifecycle.transition import FollowUp, Transition
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.event_bus import Listeners
-from sqlqueue._waiting.admission import Flushed
-from sqlqueue._waiting.locked_keys import LockedKeys
-from sqlqueue._waiting.pacer import Pacer
 
 from .claims import Claim
 from .finding.finder import Finder

@@ -16,14 +16,14 @@ from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, kind_of
 from sqlqueue._database.errors import may_be_of_one_row
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.settle import complete_one
+from sqlqueue._features.waiting.gate import gated
+from sqlqueue._features.waiting.gates import rivals_of
+from sqlqueue._features.waiting.locked_keys import LockedKeys
 from sqlqueue._lifecycle.transition import FollowUp, Transition, needs_row
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.telemetry.event_bus import Listeners
-from sqlqueue._waiting.gate import gated
-from sqlqueue._waiting.gates import rivals_of
-from sqlqueue._waiting.locked_keys import LockedKeys
 
 from .claims import Claim
 from .finding.finder import Finder

@@ -17,17 +17,17 @@ import sqlalchemy as sa
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, in_groups
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._features.waiting.admission import Admission, Flushed
+from sqlqueue._features.waiting.gate import Key
+from sqlqueue._features.waiting.gates import GATES, stalled_keys
+from sqlqueue._features.waiting.locked_keys import BATCH, LockedKeys
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.throttles.pacer import MAX_PER_ROUND, Pacer
+from sqlqueue._features.workflows.counts import unfolded_batches
 from sqlqueue._lifecycle.batches import fold_batch
 from sqlqueue._lifecycle.transition import FollowUp
 from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.logs import log
-from sqlqueue._waiting.admission import Admission, Flushed
-from sqlqueue._waiting.gate import Key
-from sqlqueue._waiting.gates import GATES, stalled_keys
-from sqlqueue._waiting.locked_keys import BATCH, LockedKeys
-from sqlqueue._waiting.pacer import MAX_PER_ROUND, Pacer
-from sqlqueue._waiting.snapshots import SnapshotWatch
-from sqlqueue._workflows.counts import unfolded_batches
 
 from .finding.finder import Finder
 

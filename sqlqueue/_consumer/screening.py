@@ -15,7 +15,11 @@ from typing import Any, NamedTuple
 from sqlqueue._database.schema import in_utc
 from sqlqueue._driver.claim import ClaimedRow, Lease, undo_lease
 from sqlqueue._driver.claim_filter import ClaimFilter
-from sqlqueue._finished.attempts import WORKER_LOST, append_errors
+from sqlqueue._features.finished.attempts import WORKER_LOST, append_errors
+from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
+from sqlqueue._features.waiting.gate import keys_of
+from sqlqueue._features.waiting.locked_keys import RECHECK_SECONDS
+from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._lifecycle.cancelling import ending_of
 from sqlqueue._lifecycle.revoking import REVOKED, find_revoked
 from sqlqueue._lifecycle.transition import Transition
@@ -29,10 +33,6 @@ from sqlqueue._model.logs import log, log_ended
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.telemetry.tracing import report_failure
 from sqlqueue._model.text.failure import Failure, Reason, one_line
-from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
-from sqlqueue._waiting.gate import keys_of
-from sqlqueue._waiting.locked_keys import RECHECK_SECONDS
-from sqlqueue._workflows.nesting import stopped_batches
 from sqlqueue.errors import ArgumentError
 from sqlqueue.events import JobFailed
 

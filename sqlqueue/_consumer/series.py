@@ -17,11 +17,11 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.claim import undo_lease
+from sqlqueue._features.waiting.gates import rivals_of
+from sqlqueue._features.waiting.holds import start_hold
+from sqlqueue._features.waiting.releases import WITHOUT_HOLDS, has_worker_of
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._waiting.gates import rivals_of
-from sqlqueue._waiting.holds import start_hold
-from sqlqueue._waiting.releases import WITHOUT_HOLDS, has_worker_of
 
 from .lanes import Lane
 from .requests import ClaimRequest

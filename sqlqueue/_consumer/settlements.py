@@ -19,7 +19,11 @@ from sqlqueue._driver.edit import store_json
 from sqlqueue._driver.failed import failed_tokens
 from sqlqueue._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
 from sqlqueue._driver.states import held_ids, lock_leases, read_leases, returned_token
-from sqlqueue._finished.attempts import append_errors
+from sqlqueue._features.finished.attempts import append_errors
+from sqlqueue._features.unique.replaced import lock_replaced
+from sqlqueue._features.waiting.admission import Admission
+from sqlqueue._features.waiting.gate import keys_of
+from sqlqueue._features.waiting.holds import end_holds
 from sqlqueue._lifecycle.findings import store_findings
 from sqlqueue._lifecycle.rewriting import rewrite_rows
 from sqlqueue._lifecycle.suspensions import suspension_delays
@@ -28,10 +32,6 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import LEAVING, Ending
 from sqlqueue._model.deliveries.outcomes import Outcome, Status, discard_as_replaced
 from sqlqueue._model.deliveries.report import NO_REPORT, RunReport
-from sqlqueue._unique.replaced import lock_replaced
-from sqlqueue._waiting.admission import Admission
-from sqlqueue._waiting.gate import keys_of
-from sqlqueue._waiting.holds import end_holds
 
 __all__ = ["Results", "Settlement", "settle"]
 

@@ -13,6 +13,7 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any
 
+from sqlqueue._features.waiting.gate import Key, lines_of
 from sqlqueue._model.arguments.serialization import RESERVED, from_json
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.findings import Fault
@@ -23,7 +24,6 @@ from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.text.failure import Reason, one_line
-from sqlqueue._waiting.gate import Key, lines_of
 
 __all__ = ["into_runs", "run_chunk"]
 

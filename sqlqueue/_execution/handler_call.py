@@ -15,7 +15,7 @@ from typing import Any, NoReturn, Protocol
 from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._finished.recording import encode_result
+from sqlqueue._features.finished.recording import encode_result
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._model.arguments.encryption import MissingKey, TamperedValue
 from sqlqueue._model.arguments.serialization import RESERVED, to_json

@@ -9,11 +9,11 @@ from collections.abc import Iterable, Mapping
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
+from sqlqueue._features.steps.children import BATCH_PREFIX
+from sqlqueue._features.workflows.batches import delete_finished, erase_success, lift_stop, mark_cancelled
+from sqlqueue._features.workflows.counts import Change, append_changes, count_endings, fold, missing_members
+from sqlqueue._features.workflows.nesting import Stop, stopped_batches, with_ancestors, with_descendants
 from sqlqueue._model.deliveries.outcomes import Status
-from sqlqueue._steps.children import BATCH_PREFIX
-from sqlqueue._workflows.batches import delete_finished, erase_success, lift_stop, mark_cancelled
-from sqlqueue._workflows.counts import Change, append_changes, count_endings, fold, missing_members
-from sqlqueue._workflows.nesting import Stop, stopped_batches, with_ancestors, with_descendants
 
 from .enqueue import enqueue
 from .suspensions import wake_parents

@@ -14,6 +14,9 @@ from sqlqueue._database import database_of, has_steps, now
 from sqlqueue._database.controls import CANCEL, set_control
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_unstarted, reservation_columns
+from sqlqueue._features.steps.children import open_joins
+from sqlqueue._features.waiting.holds import start_hold
+from sqlqueue._features.workflows.batches import mark_stopped
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.task_payloads import PREFIX
 from sqlqueue._model.deliveries.endings import Ending
@@ -21,9 +24,6 @@ from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.deliveries.own_headers import CHILD, REPLACES, STEPS
 from sqlqueue._model.runs.held_job import CANCELLED
 from sqlqueue._model.text.failure import Failure, Reason
-from sqlqueue._steps.children import open_joins
-from sqlqueue._waiting.holds import start_hold
-from sqlqueue._workflows.batches import mark_stopped
 from sqlqueue.errors import ArgumentError, LockTimeout
 
 from .notices import NOTICE_NAMES

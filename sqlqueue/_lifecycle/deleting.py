@@ -15,10 +15,10 @@ from sqlqueue._database import database_of
 from sqlqueue._database.dialects.turnstile import note_locked
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import is_unstarted
+from sqlqueue._features.unique.freeing import FreedKeys
+from sqlqueue._features.unique.taking import KEY_ROUNDS
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._unique.freeing import FreedKeys
-from sqlqueue._unique.taking import KEY_ROUNDS
 
 from .cancelling import ending_of, reading
 from .late_claims import was_claimed_meanwhile

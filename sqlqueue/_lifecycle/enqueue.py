@@ -16,12 +16,12 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.insert import insert_job, insert_jobs
+from sqlqueue._features.unique.taking import KeyPolicy, own_keys
+from sqlqueue._features.workflows.batches import insert_batch, set_total
+from sqlqueue._features.workflows.counts import fold
+from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
-from sqlqueue._unique.taking import KeyPolicy, own_keys
-from sqlqueue._workflows.batches import insert_batch, set_total
-from sqlqueue._workflows.counts import fold
-from sqlqueue._workflows.nesting import stopped_batches
 
 from .unique_jobs import choose_keys, insert_unique_job
 

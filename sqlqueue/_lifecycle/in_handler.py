@@ -12,12 +12,12 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.own_row import checked_ctid, delete_row, lock_deliveries, read_unique_key
+from sqlqueue._features.unique.freeing import FreedKeys, free_key_waiting
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.outcomes import DONE, Status
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.held_job import HeldJob
-from sqlqueue._unique.freeing import FreedKeys, free_key_waiting
 from sqlqueue.errors import ArgumentError
 
 from .transition import Transition, needs_row

@@ -15,16 +15,16 @@ from sqlqueue._database import database_of, has_steps, now, wake_workers
 from sqlqueue._database.schema import LATEST, Query, Tables, built_once
 from sqlqueue._database.versions import has_v3
 from sqlqueue._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
+from sqlqueue._features.steps.children import open_joins
+from sqlqueue._features.steps.forgetting import forget_backoffs
+from sqlqueue._features.steps.records import delete_steps
+from sqlqueue._features.unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
+from sqlqueue._features.waiting.admission import Admission
+from sqlqueue._features.workflows.batches import erase_success, lift_stop
+from sqlqueue._features.workflows.nesting import RETRIED, with_ancestors
 from sqlqueue._model.deliveries.findings import NO_FINDINGS
 from sqlqueue._model.deliveries.own_headers import FINDINGS
 from sqlqueue._model.jobs.stored_keys import fair_key_in, fair_prefix
-from sqlqueue._steps.children import open_joins
-from sqlqueue._steps.forgetting import forget_backoffs
-from sqlqueue._steps.records import delete_steps
-from sqlqueue._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
-from sqlqueue._waiting.admission import Admission
-from sqlqueue._workflows.batches import erase_success, lift_stop
-from sqlqueue._workflows.nesting import RETRIED, with_ancestors
 
 from .batches import rejoin_batches
 from .findings import store_findings

@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from sqlqueue._database import has_steps
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.failed import erase_checkpoint
-from sqlqueue._steps.descendants import queued_below
-from sqlqueue._steps.forgetting import StepRow, forget_steps, read_rows, rows_from
+from sqlqueue._features.steps.descendants import queued_below
+from sqlqueue._features.steps.forgetting import StepRow, forget_steps, read_rows, rows_from
 from sqlqueue.errors import OptionError, StepError
 
 __all__ = ["Rewind", "plan_rewind", "rewind_failed"]

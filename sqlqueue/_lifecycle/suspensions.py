@@ -17,12 +17,12 @@ from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fr
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import SUSPENSIONS, has_lease
 from sqlqueue._driver.wait import lock_delayed, make_due, wake_suspended
+from sqlqueue._features.steps.children import parents_of, unfinished_batches
+from sqlqueue._features.steps.records import end_waits_now
+from sqlqueue._features.steps.signals import WAITING, lock_waits
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Suspension
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.children import parents_of, unfinished_batches
-from sqlqueue._steps.records import end_waits_now
-from sqlqueue._steps.signals import WAITING, lock_waits
 
 __all__ = ["run_now", "suspension_delays", "wake_parents", "wake_receiver"]
 

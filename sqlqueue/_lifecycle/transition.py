@@ -15,8 +15,18 @@ from sqlqueue._database import in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.failed import copy_to_failed
 from sqlqueue._driver.settle import complete, delete_jobs
-from sqlqueue._finished.attempts import append_errors
-from sqlqueue._finished.recording import record_finished
+from sqlqueue._features.finished.attempts import append_errors
+from sqlqueue._features.finished.recording import record_finished
+from sqlqueue._features.steps.children import record_children
+from sqlqueue._features.steps.records import delete_steps
+from sqlqueue._features.unique.freeing import FreedKeys, free_keys, return_keys
+from sqlqueue._features.waiting.admission import Admission
+from sqlqueue._features.waiting.gate import Key, gated
+from sqlqueue._features.waiting.locked_keys import LockedKeys
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.throttles.pacer import Alarm
+from sqlqueue._features.workflows.chains import read_chains
+from sqlqueue._features.workflows.counts import count_endings
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
@@ -24,16 +34,6 @@ from sqlqueue._model.deliveries.outcomes import DONE, Status
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.text.failure import Failure, Reason
-from sqlqueue._steps.children import record_children
-from sqlqueue._steps.records import delete_steps
-from sqlqueue._unique.freeing import FreedKeys, free_keys, return_keys
-from sqlqueue._waiting.admission import Admission
-from sqlqueue._waiting.gate import Key, gated
-from sqlqueue._waiting.locked_keys import LockedKeys
-from sqlqueue._waiting.pacer import Alarm
-from sqlqueue._waiting.snapshots import SnapshotWatch
-from sqlqueue._workflows.chains import read_chains
-from sqlqueue._workflows.counts import count_endings
 
 from .enqueue import enqueue
 from .notices import notice_jobs

@@ -21,10 +21,7 @@ from sqlqueue._driver.insert import (
     replace_job,
     row_values,
 )
-from sqlqueue._model.jobs.job import BoundJob, Pushed
-from sqlqueue._model.jobs.stored_keys import Spellings, stored_order
-from sqlqueue._model.jobs.workflows import STANDALONE, Membership
-from sqlqueue._unique.taking import (
+from sqlqueue._features.unique.taking import (
     UNTIL_STARTED,
     KeyOwner,
     KeyPolicy,
@@ -37,7 +34,10 @@ from sqlqueue._unique.taking import (
     taken_by_now,
     transfer_key,
 )
-from sqlqueue._waiting.turns import note_moved
+from sqlqueue._features.waiting.order_keys.turns import note_moved
+from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.stored_keys import Spellings, stored_order
+from sqlqueue._model.jobs.workflows import STANDALONE, Membership
 
 from .late_claims import was_claimed_meanwhile
 

@@ -23,6 +23,12 @@ from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.shards import find_shard
 from sqlqueue._database.versions import require_v3, require_v4
+from sqlqueue._features.steps.mailboxes import post_value
+from sqlqueue._features.steps.signals import Answer, send_signal
+from sqlqueue._features.unique.taking import take_once, taken_among
+from sqlqueue._features.workflows.chains import check_stored_size
+from sqlqueue._features.workflows.counts import Change, append_changes
+from sqlqueue._features.workflows.nesting import check_may_add
 from sqlqueue._lifecycle.deleting import delete_job
 from sqlqueue._lifecycle.enqueue import Written, enqueue
 from sqlqueue._lifecycle.suspensions import wake_receiver
@@ -53,12 +59,6 @@ from sqlqueue._model.session_types import AnySession
 from sqlqueue._model.telemetry import tracing
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text.wording import type_name
-from sqlqueue._steps.mailboxes import post_value
-from sqlqueue._steps.signals import Answer, send_signal
-from sqlqueue._unique.taking import take_once, taken_among
-from sqlqueue._workflows.chains import check_stored_size
-from sqlqueue._workflows.counts import Change, append_changes
-from sqlqueue._workflows.nesting import check_may_add
 from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, UnknownJob
 from sqlqueue.events import Event, JobCommitted, JobPushed, JobPushing
 

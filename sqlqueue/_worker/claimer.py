@@ -14,10 +14,10 @@ from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.waiting.gate import gated
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.news import News
 from sqlqueue._model.logs import log
-from sqlqueue._waiting.gate import gated
 
 from .change_listener import ChangeListener
 from .intake import Intake

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Set
 from sqlqueue._consumer.judging import Quarantine, quarantine_of
 from sqlqueue._consumer.requests import KeyLoad
 from sqlqueue._driver.claim import ClaimedRow
-from sqlqueue._finished.statistics import Tally
+from sqlqueue._features.finished.statistics import Tally
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.jobs.stored_keys import fair_prefix
 from sqlqueue._model.runs.held_job import HeldJob

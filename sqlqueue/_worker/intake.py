@@ -14,11 +14,11 @@ from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Settlement
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import find_limits
+from sqlqueue._features.waiting.gate import Key, keys_of
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.held_job import HeldJob
-from sqlqueue._waiting.gate import Key, keys_of
 from sqlqueue.events import WorkerLooping
 
 from .ended_jobs import EndedJobs

@@ -14,12 +14,12 @@ from sqlqueue._admin.step_sweeps import StepSweeps
 from sqlqueue._admin.workers import HEARTBEAT_SECONDS
 from sqlqueue._database.controls import delete_old_controls
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._finished.statistics import write_tallies
+from sqlqueue._features.finished.statistics import write_tallies
+from sqlqueue._features.unique.freeing import LONGEST_AGO
+from sqlqueue._features.waiting.holds import delete_expired_holds
+from sqlqueue._features.workflows.batches import delete_old_batches
 from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._schedules.declared_rows import delete_old_schedules
-from sqlqueue._unique.freeing import LONGEST_AGO
-from sqlqueue._waiting.holds import delete_expired_holds
-from sqlqueue._workflows.batches import delete_old_batches
 
 from .in_flight import InFlight
 from .periodic import Task

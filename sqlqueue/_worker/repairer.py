@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.repairs import Repairs
-from sqlqueue._waiting.gate import Key
-from sqlqueue._waiting.gates import concerns_each_worker, may_last
+from sqlqueue._features.waiting.gate import Key
+from sqlqueue._features.waiting.gates import concerns_each_worker, may_last
 
 from .pulse import Pulse
 

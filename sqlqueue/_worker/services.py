@@ -14,14 +14,14 @@ from sqlqueue._admin.workers import HEARTBEAT_SECONDS
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import declared_throttles
+from sqlqueue._features.waiting.throttles.pacer import Viewpoint
+from sqlqueue._features.waiting.throttles.precedence import QueueOrder
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
 from sqlqueue._schedules.scheduler import Scheduler
-from sqlqueue._waiting.pacer import Viewpoint
-from sqlqueue._waiting.precedence import QueueOrder
 from sqlqueue.events import WorkerStopping
 
 from .change_listener import ChangeListener

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
+from sqlqueue._features.waiting.gate import gated
 from sqlqueue._lifecycle.transition import FollowUp
 from sqlqueue._model.deliveries.outcomes import DONE, RETURNED, Status
 from sqlqueue._model.runs.held_job import HeldJob
-from sqlqueue._waiting.gate import gated
 from sqlqueue.events import SettlementFailed
 
 from .ended_jobs import EndedJobs

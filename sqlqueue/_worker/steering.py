@@ -12,8 +12,8 @@ from functools import partial
 from sqlqueue._consumer.finding.finder import Finder
 from sqlqueue._database.controls import CANCEL, RESTART, TERMINATE, paused_queues
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.workflows.nesting import Stop, stopped_batches
 from sqlqueue._lifecycle.revoking import revocation_keys
-from sqlqueue._workflows.nesting import Stop, stopped_batches
 from sqlqueue.errors import LockTimeout
 
 from .in_flight import InFlight

@@ -30,10 +30,10 @@ from sqlqueue._admin.job_queries import info_of
 from sqlqueue._admin.records import JobRecord
 from sqlqueue._admin.search_terms import parse_search
 from sqlqueue._admin.states import QUEUED, STATE_FILTERS, STATES
+from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.typed_values import syntax_error
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._steps.descendants import queued_descendants
 from sqlqueue.errors import ArgumentError, UnknownJob
 
 from ._types import DURATION, QUEUE, TIMESTAMP, choice

@@ -12,10 +12,10 @@ from functools import partial
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
+from sqlqueue._features.waiting.throttles.permits import take_permits
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.runs.handler_run import Host, Store
-from sqlqueue._waiting.permits import take_permits
 
 __all__ = ["Answer", "PermitDesk"]
 

@@ -9,14 +9,14 @@ from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 
+from sqlqueue._features.waiting.limits.limit_rows import SUFFIX_LENGTH
+from sqlqueue._features.waiting.limits.limits import Limits
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_key
 from sqlqueue._model.runs.context import JobContext
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
-from sqlqueue._waiting.limit_rows import SUFFIX_LENGTH
-from sqlqueue._waiting.limits import Limits
 
 from .keys import AnyKey, SharedState, jittered, key_of, released_in_trouble
 

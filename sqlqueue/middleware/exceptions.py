@@ -11,6 +11,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
+from sqlqueue._features.waiting.throttles.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.findings import EXCUSED
 from sqlqueue._model.deliveries.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
@@ -22,7 +23,6 @@ from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue._model.runs.middleware import Around
 from sqlqueue._model.text.failure import words_of
 from sqlqueue._model.text.wording import duration_text
-from sqlqueue._waiting.breakers import forget_exceptions, note_exception, read_pause, shorten_pause
 from sqlqueue.errors import OptionError
 
 from .keys import MAX_COUNT, Throttling, released_in_trouble

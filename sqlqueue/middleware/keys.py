@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TypeAlias
 
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, kind_of
+from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE, start
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.faults import RETRY_DELAY
@@ -21,7 +22,6 @@ from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue._model.runs.middleware import Around
 from sqlqueue._model.text.wording import type_name
-from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE, start
 
 __all__ = [
     "MAX_COUNT",

@@ -23,13 +23,13 @@ from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import jobs_bind
 from sqlqueue._driver.wait import make_new_jobs_due
 from sqlqueue._execution.greenlets import await_only, can_await
+from sqlqueue._features.unique.taking import taken_among
 from sqlqueue._model.deliveries.endings import LEAVING
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.stored_keys import stored_once_key
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._producer.pusher import Recipient
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._unique.taking import taken_among
 from sqlqueue.errors import NotTransactional
 
 from ._commits import Commits

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from sqlqueue._finished.statistics import Period
+from sqlqueue._features.finished.statistics import Period
 
 __all__ = ["RANGES", "Chart", "Range", "build_chart"]
 

@@ -17,9 +17,9 @@ from sqlqueue._admin.records import JobRecord, select_records
 from sqlqueue._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
 from sqlqueue._admin.stored_errors import describe_replay, find_stored_errors
 from sqlqueue._database.schema import Tables
+from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._model.text.failure import Reason
 from sqlqueue._model.text.parsing import parse_timestamp
-from sqlqueue._steps.descendants import queued_descendants
 
 from .retry_page import has_fields
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View

@@ -20,8 +20,8 @@ from sqlqueue._admin.step_queries import untaken_signals
 from sqlqueue._admin.workers import WorkerInfo
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
-from sqlqueue._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
-from sqlqueue._steps.children import BATCH_PREFIX, parent_of
+from sqlqueue._features.finished.statistics import done_by_queue, period_of, read_history, read_job_stats
+from sqlqueue._features.steps.children import BATCH_PREFIX, parent_of
 
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs

@@ -8,9 +8,9 @@ import sqlalchemy as sa
 
 from sqlqueue._admin.controls import lock_open_waits
 from sqlqueue._admin.display import why_not_run
+from sqlqueue._features.steps.signals import lock_row, mailbox_key
 from sqlqueue._model.arguments.typed_values import parse_value
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.signals import lock_row, mailbox_key
 
 from .view import View
 

@@ -53,7 +53,7 @@ FAULTS = {
     "no grace": (JobsInOutage, f"{GRACE}.seconds", lambda self: 0, "W10|I3"),
     "no grace at the start": (JobsInOutage, f"{GRACE}.assume_outage", lambda self: None, "W10|I3"),
     "a grace without an end": (JobsInOutage, f"{GRACE}.seconds", lambda self: 3600, "W7|I4"),
-    "slots get no grace": (JobsInOutage, "sqlqueue._waiting.limit_rows.outside_grace", lambda *arguments: "TRUE", "I3"),
+    "slots get no grace": (JobsInOutage, "sqlqueue._features.waiting.limits.limit_rows.outside_grace", lambda *arguments: "TRUE", "I3"),
     "no grace for steps": (StepsInOutage, f"{GRACE}.seconds", lambda self: 0, "W10"),
     "a record gives up": (StepsInOutage, "sqlqueue._model.runs.held_job.HeldJob.lease_left", 3600, "D1"),
 }

@@ -103,27 +103,52 @@ def wake_known_jobs(self, pace, alarm, head, this_round, wake=rounds.Round._wake
 
 UNUSED, OVERTAKEN, LATE = "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
 FAULTS = {
-    "waiters ignore priorities": ("one_rate", "sqlqueue._waiting.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
-    "fair keys take no turns": ("one_rate", "sqlqueue._waiting.precedence.waiters_in_turn", oldest_first, "R1 .* has had the turn"),
-    "any job reserves a permit": ("key_function", "sqlqueue._waiting.permits._Bucket._is_first", lambda *arguments: True, OVERTAKEN),
-    "a burst is too large": ("one_rate", "sqlqueue._waiting.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
-    "no alarm rings": ("one_rate", "sqlqueue._waiting.pacer.Pacer.update", nothing, UNUSED),
-    "nobody takes over": ("paused_tenants", "sqlqueue._waiting.throttles.Throttles.stalls", lambda *arguments: {}, UNUSED),
-    "skipped waiters are woken one by one": ("skipped_waiters", "sqlqueue._waiting.pacing.GROWTH", 1, UNUSED),
-    "paused waiters get permits": ("paused_queue", "sqlqueue._waiting.rounds.paused_queues", lambda controls: frozenset(), UNUSED),
-    "unknown names are not woken": ("unknown_name", "sqlqueue._waiting.rounds.Round._wake", wake_known_jobs, f"({UNUSED}|I4)"),
-    "an old rate stays": ("changed_rate", "sqlqueue._waiting.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
+    "waiters ignore priorities": ("one_rate", "sqlqueue._features.waiting.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
+    "fair keys take no turns": (
+        "one_rate",
+        "sqlqueue._features.waiting.throttles.precedence.waiters_in_turn",
+        oldest_first,
+        "R1 .* has had the turn",
+    ),
+    "any job reserves a permit": (
+        "key_function",
+        "sqlqueue._features.waiting.throttles.permits._Bucket._is_first",
+        lambda *arguments: True,
+        OVERTAKEN,
+    ),
+    "a burst is too large": ("one_rate", "sqlqueue._features.waiting.throttles.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
+    "no alarm rings": ("one_rate", "sqlqueue._features.waiting.throttles.pacer.Pacer.update", nothing, UNUSED),
+    "nobody takes over": (
+        "paused_tenants",
+        "sqlqueue._features.waiting.throttles.throttles.Throttles.stalls",
+        lambda *arguments: {},
+        UNUSED,
+    ),
+    "skipped waiters are woken one by one": ("skipped_waiters", "sqlqueue._features.waiting.throttles.pacing.GROWTH", 1, UNUSED),
+    "paused waiters get permits": (
+        "paused_queue",
+        "sqlqueue._features.waiting.throttles.rounds.paused_queues",
+        lambda controls: frozenset(),
+        UNUSED,
+    ),
+    "unknown names are not woken": (
+        "unknown_name",
+        "sqlqueue._features.waiting.throttles.rounds.Round._wake",
+        wake_known_jobs,
+        f"({UNUSED}|I4)",
+    ),
+    "an old rate stays": ("changed_rate", "sqlqueue._features.waiting.throttles.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
     "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
     "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R1 .* starts during"),
     "one item is woken for a chunk": (
         "chunks",
-        "sqlqueue._waiting.precedence.Precedence.choose",
+        "sqlqueue._features.waiting.throttles.precedence.Precedence.choose",
         lambda self, pace, rows, turns: ({rows[0].id: rows[0].priority}, turns),
         "R1 the chunk",
     ),
     "a pace outlives its waiters": (
         "one_rate",
-        "sqlqueue._waiting.throttles.pace_key",
+        "sqlqueue._features.waiting.throttles.throttles.pace_key",
         lambda key: "pace:other",
         "I6",
     ),
@@ -135,14 +160,14 @@ FAULTS = {
     ),
     "a cancelled job holds up nobody": (
         "replacements",
-        "sqlqueue._waiting.replacements.current_holds",
+        "sqlqueue._features.waiting.replacements.current_holds",
         lambda *arguments: set(),
         "U1 .* runs",
     ),
     "a deleted replacement frees the key": ("replacements", "sqlqueue._lifecycle.transition.return_keys", nothing, "U1 .* starts"),
     "a second replacement forgets the first job": ("replacements", "sqlqueue._driver.insert.OldJob.replaces", (), "U1 .* starts"),
     "a replaced job runs again": ("replacements", "sqlqueue._consumer.settlements._end_replaced", lambda *arguments: {}, "U1 .* run again"),
-    "an ending wakes no replacement": ("replacements", "sqlqueue._unique.freeing.FreedKeys.replaced", frozenset(), LATE),
+    "an ending wakes no replacement": ("replacements", "sqlqueue._features.unique.freeing.FreedKeys.replaced", frozenset(), LATE),
 }
 GATE_FAULTS = ("waiters ignore priorities", "a replacement does not wait")
 

@@ -79,6 +79,18 @@ from sqlqueue._execution.steps.history import MAX_CLOCK_ERROR
 from sqlqueue._execution.steps.suspending import suspend
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
+from sqlqueue._features.steps.records import end_waits_now
+from sqlqueue._features.unique import freeing as unique_keys
+from sqlqueue._features.unique.freeing import LONGEST_AGO, start
+from sqlqueue._features.unique.taking import UNTIL_STARTED
+from sqlqueue._features.waiting import journal, snapshots
+from sqlqueue._features.waiting.gates import GATES
+from sqlqueue._features.waiting.limits.limits import Limits
+from sqlqueue._features.waiting.throttles import pacing, rounds
+from sqlqueue._features.waiting.throttles.breakers import note_exception, read_pause
+from sqlqueue._features.waiting.throttles.permits import Permit, take_permits
+from sqlqueue._features.waiting.throttles.throttle_rows import Pace
+from sqlqueue._features.workflows import nesting
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
@@ -108,20 +120,10 @@ from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
-from sqlqueue._steps.records import end_waits_now
 from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.handing_back import HandBack
 from sqlqueue._tasks.moving import Report as MoveReport
 from sqlqueue._tasks.runs import TaskRun
-from sqlqueue._unique import freeing as unique_keys
-from sqlqueue._unique.freeing import LONGEST_AGO, start
-from sqlqueue._unique.taking import UNTIL_STARTED
-from sqlqueue._waiting import journal, pacing, rounds, snapshots
-from sqlqueue._waiting.breakers import note_exception, read_pause
-from sqlqueue._waiting.gates import GATES
-from sqlqueue._waiting.limits import Limits
-from sqlqueue._waiting.permits import Permit, take_permits
-from sqlqueue._waiting.throttle_rows import Pace
 from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.async_jobs import AsyncJobs
@@ -152,7 +154,6 @@ from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
 from sqlqueue._worker.worker import check_jobs, request_stop, settings_of
-from sqlqueue._workflows import nesting
 from sqlqueue.middleware import _asking as asking
 from sqlqueue.middleware.rate_limit import RateOfEachWorker
 from sqlqueue.migrations import _locking as migration_locking

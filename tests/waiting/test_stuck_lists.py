@@ -42,7 +42,7 @@ def take_no_jobs(worker, monkeypatch):
 
 
 def rest_as_with_many_lists(monkeypatch):
-    monkeypatch.setattr("sqlqueue._waiting.pacer.Pacer.length_of_rest", lambda pacer: 2 * HOUR)
+    monkeypatch.setattr("sqlqueue._features.waiting.throttles.pacer.Pacer.length_of_rest", lambda pacer: 2 * HOUR)
 
 
 def pass_an_hour(fleet):

@@ -139,7 +139,7 @@ def test_a_new_job_reserves_a_permit_only_if_it_comes_before_all_waiters(fleet, 
     fleet.push("a", "b")
     fleet.work()
     for name in ("AHEAD", "AHEAD_OF_WAITERS"):  # as if the permit came in a moment
-        monkeypatch.setattr(f"sqlqueue._waiting.permits.{name}", timedelta(hours=1))
+        monkeypatch.setattr(f"sqlqueue._features.waiting.throttles.permits.{name}", timedelta(hours=1))
     monkeypatch.setattr("sqlqueue._model.runs.middleware.time", SimpleNamespace(sleep=lambda seconds: None))
     fleet.push("new", priority=priority)
     assert fleet.work(4) == ["new"] * is_granted

@@ -22,7 +22,7 @@ from sqlqueue._consumer.screening import Screening
 from sqlqueue._database import database_of
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
-from sqlqueue._unique.freeing import LOCKED_KEY_PAUSE
+from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE
 
 from .fairness import Fairness
 from .known_lanes import MAX_PROBED, KnownLanes

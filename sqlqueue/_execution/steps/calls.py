@@ -16,6 +16,7 @@ from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
 from sqlqueue._execution.handler_sessions import HandlerSession
 from sqlqueue._execution.run_writes import halt_as_stale
 from sqlqueue._execution.transactional import run_step_in_session
+from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
 from sqlqueue._model.deliveries.findings import EXCUSED
 from sqlqueue._model.deliveries.outcomes import Release, Retry, cause_of
 from sqlqueue._model.faults import blame
@@ -27,7 +28,6 @@ from sqlqueue._model.runs.middleware import raise_outcome
 from sqlqueue._model.runs.steps import StepFunction, current_step
 from sqlqueue._model.telemetry import tracing
 from sqlqueue._producer.run_sessions import sessions_of
-from sqlqueue._steps.records import FAILED, SECRET, WAITING, Step
 from sqlqueue.errors import JobTimeout, NotTransactional, StaleDelivery
 
 from .checksums import Inputs, checksum_of_function

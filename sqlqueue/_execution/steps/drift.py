@@ -8,11 +8,11 @@ import re
 from collections.abc import Collection
 from itertools import islice
 
+from sqlqueue._features.steps.records import WAITING, Step
 from sqlqueue._model.arguments.serialization import HIDDEN
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.records import WAITING, Step
 
 __all__ = ["warn", "warn_of_drift", "warn_of_leftovers"]
 

@@ -22,14 +22,8 @@ from sqlqueue._database.versions import require_v4
 from sqlqueue._driver.own_row import lock_delivery
 from sqlqueue._execution.patience import Patience
 from sqlqueue._execution.run_writes import halt_as_stale, update_own_row, write_when_connected
-from sqlqueue._model.deliveries.backoff import MAX_DURATION
-from sqlqueue._model.deliveries.outcomes import Fail, NotStarted
-from sqlqueue._model.deliveries.own_headers import STEPS
-from sqlqueue._model.runs.halting import fail_job, halt
-from sqlqueue._model.runs.handler_run import HandlerRun
-from sqlqueue._model.runs.steps import Kind
-from sqlqueue._steps.finishing import FinishedStep, insert_finished_step
-from sqlqueue._steps.records import (
+from sqlqueue._features.steps.finishing import FinishedStep, insert_finished_step
+from sqlqueue._features.steps.records import (
     DONE,
     RETURNED,
     WAITING,
@@ -42,7 +36,13 @@ from sqlqueue._steps.records import (
     replace_step,
     set_start,
 )
-from sqlqueue._steps.signals import KeyIsLocked
+from sqlqueue._features.steps.signals import KeyIsLocked
+from sqlqueue._model.deliveries.backoff import MAX_DURATION
+from sqlqueue._model.deliveries.outcomes import Fail, NotStarted
+from sqlqueue._model.deliveries.own_headers import STEPS
+from sqlqueue._model.runs.halting import fail_job, halt
+from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import Kind
 from sqlqueue.errors import StaleDelivery, StepError
 
 from .recorder import Recorded, recorder_of

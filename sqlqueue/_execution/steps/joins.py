@@ -12,6 +12,9 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
+from sqlqueue._features.steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
+from sqlqueue._features.steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
+from sqlqueue._features.workflows.batches import mark_stopped
 from sqlqueue._model.deliveries.delivery import Lineage
 from sqlqueue._model.deliveries.outcomes import Suspension
 from sqlqueue._model.deliveries.own_headers import CHILD
@@ -23,9 +26,6 @@ from sqlqueue._model.runs.halting import fail_job
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._steps.children import BATCH_PREFIX, insert_children, read_children, unfinished_batches
-from sqlqueue._steps.records import DONE, FAILED, TIMED_OUT, WAITING, Step, end_step, insert_step
-from sqlqueue._workflows.batches import mark_stopped
 from sqlqueue.errors import JoinFailed, JoinTimeout, OptionError
 
 from .checksums import checksum_of_children

@@ -13,8 +13,8 @@ from weakref import WeakKeyDictionary
 
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.run_writes import write_when_connected
+from sqlqueue._features.steps.finishing import FinishedStep, insert_finished_step, insert_finished_steps
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
-from sqlqueue._steps.finishing import FinishedStep, insert_finished_step, insert_finished_steps
 
 __all__ = ["Recorded", "recorder_of"]
 

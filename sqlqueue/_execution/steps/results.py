@@ -10,12 +10,12 @@ from dataclasses import is_dataclass
 from enum import IntEnum, StrEnum
 from typing import Any, NoReturn
 
-from sqlqueue._finished.recording import MAX_RESULT_BYTES, encode_result
+from sqlqueue._features.finished.recording import MAX_RESULT_BYTES, encode_result
+from sqlqueue._features.steps.records import DONE, UNTYPED, Step
 from sqlqueue._model.arguments.codec_choice import is_untyped
 from sqlqueue._model.arguments.models import write_with_models
 from sqlqueue._model.arguments.serialization import read_value
 from sqlqueue._model.arguments.signature import Signature
-from sqlqueue._steps.records import DONE, UNTYPED, Step
 from sqlqueue.errors import RegistrationError, SqlQueueError
 
 from .errors import StepErrors

@@ -10,11 +10,11 @@ from __future__ import annotations
 import json
 from datetime import timedelta
 
+from sqlqueue._features.steps.records import DONE, FAILED, WAITING, Step
 from sqlqueue._model.deliveries.outcomes import Suspension, cause_of
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind, RetryPolicy
-from sqlqueue._steps.records import DONE, FAILED, WAITING, Step
 
 from .history import StepHistory
 from .stored_errors import store_error

@@ -15,14 +15,14 @@ from types import MethodType
 from typing import Any
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.steps.records import FAILED, Step
+from sqlqueue._features.steps.signals import USE_A_MAILBOX
 from sqlqueue._model.deliveries.outcomes import Discard, Release, Suspended
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.halting import Halted, fail_job, halt
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind, StepFunction, WaitRequest, current_step
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._steps.records import FAILED, Step
-from sqlqueue._steps.signals import USE_A_MAILBOX
 from sqlqueue.errors import JobTimeout, StepError
 
 from .branches import Branches

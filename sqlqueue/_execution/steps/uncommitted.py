@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._execution.run_writes import halt_if_stopping
+from sqlqueue._features.steps.records import Step
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import StepFunction
-from sqlqueue._steps.records import Step
 
 from .drift import warn
 from .history import StepHistory

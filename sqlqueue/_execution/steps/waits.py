@@ -12,6 +12,9 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
+from sqlqueue._features.steps import signals
+from sqlqueue._features.steps.mailboxes import take_value
+from sqlqueue._features.steps.records import DONE, TIMED_OUT, WAITING, Step, delete_rows, end_step, insert_step
 from sqlqueue._model.deliveries.outcomes import Suspension
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
@@ -19,9 +22,6 @@ from sqlqueue._model.runs.halting import fail_job
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind, WaitRequest, check_wait_time
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._steps import signals
-from sqlqueue._steps.mailboxes import take_value
-from sqlqueue._steps.records import DONE, TIMED_OUT, WAITING, Step, delete_rows, end_step, insert_step
 from sqlqueue.errors import JoinFailed, NotConfigured, OptionError, SignalTimeout
 
 from .drift import warn_of_drift

@@ -143,7 +143,7 @@ class World:
         patch.setattr("sqlqueue._patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
         if self._locks_keys:
             shorten_lock_waits(patch)
-            patch.setattr("sqlqueue._waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
+            patch.setattr("sqlqueue._features.waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr(faults, "RESOURCE_BACKOFF", Fixed(BACKOFF))

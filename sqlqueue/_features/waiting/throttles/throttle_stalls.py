@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._features.waiting.journal import Journal
 
-from .journal import Journal
 from .pacer import Pacer
 from .pacing import is_near, seconds_to_wait
 from .rounds import doubted_throttles, read_woken

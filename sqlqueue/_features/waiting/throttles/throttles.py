@@ -12,17 +12,18 @@ import sqlalchemy as sa
 from sqlqueue._database import in_groups
 from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
+from sqlqueue._features.waiting.gate import Blocker, Gate
+from sqlqueue._features.waiting.journal import IDLE_SECONDS
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
 
-from .gate import Blocker, Gate
-from .journal import IDLE_SECONDS
 from .pacer import Alarm, Pacer
 from .pacing import BACKUP_DELAY, seconds_to_wait
 from .rounds import Round
-from .snapshots import SnapshotWatch
 from .throttle_rows import (
     THROTTLE,
     Pace,
@@ -34,7 +35,6 @@ from .throttle_rows import (
     read_planned,
 )
 from .throttle_stalls import stalled_throttles
-from .waiting_lists import WaitingLists
 
 __all__ = ["Throttles"]
 

@@ -19,11 +19,12 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
+from sqlqueue._features.waiting.journal import OWNER, Journal
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.waiters import first_waiters, rank_of, waiter_rank
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import RATE, Throttle
 
-from .journal import OWNER, Journal
-from .snapshots import SnapshotWatch
 from .throttle_rows import (
     MARGIN,
     THROTTLE,
@@ -36,7 +37,6 @@ from .throttle_rows import (
     state_key,
     update_pace,
 )
-from .waiters import first_waiters, rank_of, waiter_rank
 
 __all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
 

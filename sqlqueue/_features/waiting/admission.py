@@ -22,10 +22,10 @@ from sqlqueue._model.deliveries.throttles import Throttle
 from .gate import Gate, Key, keys_of
 from .gates import GATES
 from .locked_keys import LockedKeys
-from .pacer import Alarm, Pacer
 from .replacements import REPLACED
 from .snapshots import SnapshotWatch
-from .throttles import Throttles
+from .throttles.pacer import Alarm, Pacer
+from .throttles.throttles import Throttles
 
 __all__ = ["Admission", "Flushed"]
 

@@ -16,13 +16,13 @@ from sqlqueue._model.deliveries.grace import Grace
 
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
-from .limit_rows import BEHIND, PREFIXES
-from .limits import Limits
-from .pacer import Pacer
+from .limits.limit_rows import BEHIND, PREFIXES
+from .limits.limits import Limits
+from .order_keys.turns import Turns
 from .replacements import Replacements
 from .snapshots import SnapshotWatch
-from .throttles import Throttles
-from .turns import Turns
+from .throttles.pacer import Pacer
+from .throttles.throttles import Throttles
 
 __all__ = [
     "GATES",

@@ -6,11 +6,4 @@ lock, so no wakeup is lost. A push never touches these rows, so no transaction o
 At a rate limit or a circuit breaker it is time that makes room, and a worker's alarm that brings back the next.
 
 `Turns`, `Limits`, `Throttles` and `Replacements` implement `Gate`. The rest of the package goes through `Admission`.
-
-A *throttle* is a rate limit or a circuit breaker. These modules serve them:
-
-- `permits.py` and `breakers.py` decide whether a job may start.
-- `throttles.py` parks the refused jobs in `waiting_lists.py`, and `throttle_rows.py` stores everything else.
-- `pacer.py` keeps a worker's alarms. When one rings, `rounds.py` wakes waiters: `pacing.py` says how many, and
-  `precedence.py` says which.
 """

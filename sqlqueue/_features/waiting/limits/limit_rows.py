@@ -20,8 +20,7 @@ import sqlalchemy as sa
 from sqlqueue._database import Database, database_of, in_groups, now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import fence, outside_grace
-
-from .journal import lease_runs
+from sqlqueue._features.waiting.journal import lease_runs
 
 __all__ = [
     "BEHIND",

@@ -18,8 +18,8 @@ from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
 from .journal import Journal
-from .pacer import Pacer
 from .snapshots import SnapshotWatch
+from .throttles.pacer import Pacer
 
 __all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
 

@@ -23,12 +23,11 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, in_groups, now
 from sqlqueue._database.schema import EARLIEST, FAR, NAME_LENGTH, Query, Tables, built_once
+from sqlqueue._features.waiting.journal import FORWARDED, OWNER, Entry, Journal
+from sqlqueue._features.waiting.limits.limit_rows import BEHIND, SUFFIX_LENGTH
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import BREAKER, RATE, Throttle
 from sqlqueue._model.jobs.stored_keys import shared_key
-
-from .journal import FORWARDED, OWNER, Entry, Journal
-from .limit_rows import BEHIND, SUFFIX_LENGTH
 
 __all__ = [
     "CLOSED",

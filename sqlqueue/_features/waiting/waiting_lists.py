@@ -19,7 +19,7 @@ from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 
-from .limit_rows import HAS_WAITING, LOCK, locking_limits
+from .limits.limit_rows import HAS_WAITING, LOCK, locking_limits
 from .waiters import KEYLESS, first_waiters, rank_of, waiter_key
 
 __all__ = ["WaitingLists"]

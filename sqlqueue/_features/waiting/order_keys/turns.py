@@ -36,16 +36,16 @@ from sqlqueue._database import (
 )
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, waits_for
+from sqlqueue._features.waiting.gate import TURN, Blocker, Gate
+from sqlqueue._features.waiting.holds import current_holds
+from sqlqueue._features.waiting.journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.throttles.pacer import Pacer
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
-from .gate import TURN, Blocker, Gate
-from .holds import current_holds
-from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
 from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
-from .pacer import Pacer
-from .snapshots import SnapshotWatch
 
 __all__ = ["Turns", "note_moved"]
 

@@ -22,9 +22,9 @@ from sqlqueue._model.runs.steps import Kind
 
 from .gate import Blocker, Gate
 from .holds import current_holds
-from .limit_rows import BEHIND, LOCK
-from .pacer import Pacer
+from .limits.limit_rows import BEHIND, LOCK
 from .snapshots import SnapshotWatch
+from .throttles.pacer import Pacer
 from .waiting_lists import WaitingLists
 
 __all__ = ["REPLACED", "Replacements"]

@@ -17,10 +17,10 @@ import sqlalchemy as sa
 from sqlqueue._database import by_ready_index, database_of
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import is_parked, waits_for
+from sqlqueue._features.waiting.waiters import waiters_in_turn
+from sqlqueue._features.waiting.waiting_lists import WaitingLists
 
 from .throttle_rows import Pace, list_of
-from .waiters import waiters_in_turn
-from .waiting_lists import WaitingLists
 
 __all__ = ["Precedence", "QueueOrder", "TurnsSoFar"]
 

@@ -17,18 +17,26 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
+from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate
+from sqlqueue._features.waiting.holds import current_holds
+from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.throttles.pacer import Pacer
+from sqlqueue._features.waiting.waiters import (
+    first_waiters,
+    rank_of,
+    read_waiters,
+    rival_queries,
+    waiter_key,
+    waiter_prefix,
+    waiters_in_turn,
+)
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
 from sqlqueue._model.deliveries.delivery import Delivery, Limit
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
-from .gate import LIMIT, Blocker, Gate
-from .holds import current_holds
-from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
 from .limit_rows import BEHIND, HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
-from .pacer import Pacer
-from .snapshots import SnapshotWatch
-from .waiters import first_waiters, rank_of, read_waiters, rival_queries, waiter_key, waiter_prefix, waiters_in_turn
 
 __all__ = ["Limits"]
 

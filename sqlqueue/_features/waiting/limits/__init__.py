@@ -1,0 +1,3 @@
+"""
+`limit` and `WithoutOverlapping`: how many jobs of one key may run at once.
+"""
