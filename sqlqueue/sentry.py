@@ -38,7 +38,7 @@ ORIGIN = "auto.queue.sqlqueue"
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
 # These packages pass payloads to foreign code: SQLAlchemy, drivers, the application's listeners. Others call handlers.
 PASSES_ARGUMENTS = re.compile(
-    r"sqlqueue\._(admin|model\.arguments|consumer|database|driver|lifecycle|patches|producer|schedules|features\.workflows)\."
+    r"sqlqueue\._(admin|model\.arguments|consumer|database|driver|lifecycle|producer|schedules|features\.workflows)\."
 )
 FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
 SENSITIVE_MARK = "_sqlqueue_sensitive"  # an attribute, since built-in errors allow no weak references

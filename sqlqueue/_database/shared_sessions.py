@@ -6,9 +6,8 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from sqlqueue._patches.pools import outside_the_pool
-
 from . import database_of
+from .patches.pools import outside_the_pool
 from .queue_database import QueueDatabase
 
 __all__ = ["shares_sessions"]

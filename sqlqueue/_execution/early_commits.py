@@ -11,9 +11,9 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from sqlqueue._database.patches.sessions import replacing_commit
 from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.runs.halting import note_mistake
-from sqlqueue._patches.sessions import replacing_commit
 from sqlqueue.errors import NotTransactional
 
 __all__ = ["refusing_commits"]

@@ -12,10 +12,10 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
+from sqlqueue._database.patches.session_scopes import registered
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.text.wording import type_name
-from sqlqueue._patches.session_scopes import registered
 
 from .greenlets import await_only
 from .pool_shares import take_share

@@ -17,8 +17,8 @@ from weakref import WeakSet
 
 from sqlalchemy.pool import Pool
 
-from sqlqueue._patches.checkouts import wrap_async_pools
-from sqlqueue._patches.pools import AsyncShrinkingPool, copies_of, copy_pool
+from sqlqueue._database.patches.checkouts import wrap_async_pools
+from sqlqueue._database.patches.pools import AsyncShrinkingPool, copies_of, copy_pool
 
 from .greenlets import await_only, can_await, greenlet_spawn
 

@@ -17,12 +17,12 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
+from sqlqueue._database.patches.sessions import mark_closed_sessions
 from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
 from sqlqueue._model.jobs.job import BoundJob, Pushable, Pushed
 from sqlqueue._model.jobs.workflows import Workflow, shards_in, with_shard
 from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
-from sqlqueue._patches.sessions import mark_closed_sessions
 from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 
 from .after_commit import OpenTransaction, following

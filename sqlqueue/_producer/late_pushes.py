@@ -8,8 +8,8 @@ from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._database.patches.sessions import CLOSED
 from sqlqueue._model.logs import log
-from sqlqueue._patches.sessions import CLOSED
 from sqlqueue.errors import NotTransactional
 
 from .after_commit import calling_line

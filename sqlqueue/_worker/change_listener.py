@@ -15,12 +15,12 @@ from sqlqueue._admin.workers import Idle
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._database import CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers
+from sqlqueue._database.patches.pools import outside_the_pool
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.shared_sessions import shares_sessions
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.news import News
 from sqlqueue._model.logs import log
-from sqlqueue._patches.pools import outside_the_pool
 
 from .idle_registration import IdleRegistration
 from .outages import OutageMonitor

@@ -50,7 +50,7 @@ def demo(in_browser: bool, port: int) -> None:
     Run a demo in a temporary database.
     """
     if in_browser:
-        from sqlqueue._demo_shop import open_shop
+        from sqlqueue.demo._shop import open_shop
 
         with open_shop() as queue:
             click.echo("an example shop is taking orders; try a search for 4711")

@@ -31,7 +31,7 @@ from ._library import DramatiqLibrary
 from ._messages import checked_encoder
 
 if TYPE_CHECKING:
-    from ._takeover import Takeover
+    from ._embedding import Takeover
 
 __all__ = ["SqlQueueBroker"]
 
@@ -158,7 +158,7 @@ class SqlQueueBroker(Broker):
             self._takeovers.pop(args[0]).close()
 
     def _take_over_worker(self, worker: dramatiq.Worker) -> None:
-        from ._takeover import Takeover  # a process that only sends needs no worker
+        from ._embedding import Takeover  # a process that only sends needs no worker
 
         try:
             takeover = Takeover(worker, self._bridge.queue, self._library)

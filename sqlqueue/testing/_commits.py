@@ -16,7 +16,7 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
 from sqlqueue._database.connections.sessions import sync_session
-from sqlqueue._patches.dialects import calling_after_commit
+from sqlqueue._database.patches.dialects import calling_after_commit
 
 __all__ = ["Commits"]
 

@@ -1,5 +1,5 @@
 """
-Only sqlqueue/_patches/ may patch SQLAlchemy. The source has no runtime types, so patches are recognized by the names they set.
+Only sqlqueue/_database/patches/ may patch SQLAlchemy. The source has no runtime types, so patches are recognized by the names they set.
 """
 
 import ast
@@ -117,4 +117,4 @@ def test_a_private_override_is_recognized():
 
 def test_the_architecture_page_lists_each_module_of_patches():
     page = (ROOT / "docs/contributing/architecture.md").read_text().split("## Patches to SQLAlchemy")[1]
-    assert [path.name for path in PACKAGE.glob("_patches/[!_]*.py") if f"| `{path.name}` |" not in page] == []
+    assert [path.name for path in PACKAGE.glob("_database/patches/[!_]*.py") if f"| `{path.name}` |" not in page] == []

@@ -62,6 +62,7 @@ from sqlqueue._database.connections import forks, quota, silence, transactions, 
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
+from sqlqueue._database.patches import keeping, pools
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
 from sqlqueue._database.versions import has_v2, has_v3, has_v4
@@ -115,7 +116,6 @@ from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text import parsing
 from sqlqueue._model.text.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
-from sqlqueue._patches import keeping, pools
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_rule

@@ -95,7 +95,7 @@ def test_reads_keep_their_connection_over_a_pause_and_replace_it_if_it_is_lost(d
         return own_database(fresh).read(lambda connection: connection.scalar(sa.text("SELECT pg_backend_pid()")), autocommit=True)
 
     clock = SimpleNamespace(now=time.monotonic())
-    monkeypatch.setattr("sqlqueue._patches.keeping.time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr("sqlqueue._database.patches.keeping.time", SimpleNamespace(monotonic=lambda: clock.now))
     with Queue(database.url) as fresh:
         first = session()
         checkouts = []

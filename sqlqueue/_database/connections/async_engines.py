@@ -17,8 +17,8 @@ from sqlqueue._database.dialects.base import CONNECT_TIMEOUT
 from sqlqueue._database.dialects.failover import follow_failovers
 from sqlqueue._database.dialects.postgresql import prepare_nothing_behind_a_pooler
 from sqlqueue._database.dialects.urls import async_url, consumer_url, database_of, has_server, read_url
+from sqlqueue._database.patches.pools import AsyncShrinkingPool
 from sqlqueue._database.sockets import enable_keepalive
-from sqlqueue._patches.pools import AsyncShrinkingPool
 
 from .awaiting import await_only
 from .connecting import connect_to_url

@@ -17,9 +17,9 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.exc import MissingGreenlet
 
 from sqlqueue._database.dialects.base import Connect, Database, Untranslatable
+from sqlqueue._database.patches.dialects import intercepting_connects
+from sqlqueue._database.patches.pools import copy_pool
 from sqlqueue._model.logs import log
-from sqlqueue._patches.dialects import intercepting_connects
-from sqlqueue._patches.pools import copy_pool
 from sqlqueue.errors import NotConfigured
 
 __all__ = ["SLOW_CONNECT", "check_copying", "connect_like", "connect_to_url", "copy_pool_with_timeout"]

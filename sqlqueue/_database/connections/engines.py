@@ -21,11 +21,11 @@ from sqlqueue._database.dialects.failover import follow_failovers
 from sqlqueue._database.dialects.postgresql import prepare_nothing_behind_a_pooler
 from sqlqueue._database.dialects.urls import consumer_url, database_of, has_server
 from sqlqueue._database.errors import ErrorKind, kind_of, note_failed_connect
+from sqlqueue._database.patches.keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
+from sqlqueue._database.patches.listeners import protect_errors
+from sqlqueue._database.patches.pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
 from sqlqueue._database.sockets import enable_keepalive
 from sqlqueue._model.text.extras import install_command
-from sqlqueue._patches.keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
-from sqlqueue._patches.listeners import protect_errors
-from sqlqueue._patches.pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
 from sqlqueue.errors import NotConfigured
 
 from .connecting import connect_like, connect_to_url, copy_pool_with_timeout

@@ -19,7 +19,7 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.pool import Pool, PoolProxiedConnection, QueuePool
 
 from sqlqueue._database.dialects.urls import has_server
-from sqlqueue._patches.pools import CountingPool, ShrinkingPool
+from sqlqueue._database.patches.pools import CountingPool, ShrinkingPool
 from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["FilePool", "OwnEngine"]

@@ -15,9 +15,9 @@ from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
 from sqlqueue._database import database_of
+from sqlqueue._database.patches.sessions import choosing_shard, simulating_flush
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._model.text.wording import type_name
-from sqlqueue._patches.sessions import choosing_shard, simulating_flush
 from sqlqueue.errors import NotTransactional
 
 from . import zope

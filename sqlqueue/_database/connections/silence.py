@@ -23,10 +23,10 @@ import sqlalchemy as sa
 
 from sqlqueue._database.dialects.server_sessions import Activity, ServerSession, activity_of, end_session
 from sqlqueue._database.errors import first_line, is_temporary
+from sqlqueue._database.patches.pools import outside_the_pool
 from sqlqueue._database.sockets import bytes_moved, retransmissions, shut_down
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import untraced
-from sqlqueue._patches.pools import outside_the_pool
 
 __all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "Pooled", "SilenceWatch", "own_wait"]
 

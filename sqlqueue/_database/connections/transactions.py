@@ -18,8 +18,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from sqlqueue._database.dialects.urls import database_of, has_server
 from sqlqueue._database.errors import is_prepared_statement_error
-from sqlqueue._patches.keeping import KeepingPool
-from sqlqueue._patches.pools import ShrinkingPool
+from sqlqueue._database.patches.keeping import KeepingPool
+from sqlqueue._database.patches.pools import ShrinkingPool
 
 from .forks import OwnEngine
 from .quota import within_quota

@@ -23,13 +23,13 @@ from sqlqueue._database.dialects.poolers import POOLED
 from sqlqueue._database.dialects.server_sessions import mark_session
 from sqlqueue._database.dialects.urls import database_of, has_server
 from sqlqueue._database.errors import first_line
+from sqlqueue._database.patches.checkouts import wrap_checkouts
+from sqlqueue._database.patches.dialects import EXECUTING, QUICK, wrap_network_calls
+from sqlqueue._database.patches.listeners import listen_first
+from sqlqueue._database.patches.pools import ShrinkingPool, copies_of
 from sqlqueue._database.sockets import SILENCE, enable_keepalive
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.context import current_run
-from sqlqueue._patches.checkouts import wrap_checkouts
-from sqlqueue._patches.dialects import EXECUTING, QUICK, wrap_network_calls
-from sqlqueue._patches.listeners import listen_first
-from sqlqueue._patches.pools import ShrinkingPool, copies_of
 from sqlqueue.errors import JobTimeout
 
 from .awaiting import await_only

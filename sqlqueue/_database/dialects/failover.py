@@ -12,7 +12,7 @@ from weakref import WeakSet
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
 from sqlqueue._database.errors import is_failover, note_failed_connect
-from sqlqueue._patches.listeners import listen_once
+from sqlqueue._database.patches.listeners import listen_once
 
 __all__ = ["failover_during", "follow_failovers"]
 

@@ -24,10 +24,10 @@ from sqlalchemy.types import TypeDecorator
 
 from sqlqueue._database.errors import ErrorKind, kind_of
 from sqlqueue._database.expressions import JsonRows, after, before, now, render_as
+from sqlqueue._database.patches.dialects import skip_commits_in_autocommit
+from sqlqueue._database.patches.listeners import listen_once
 from sqlqueue._database.schema import INNODB, Query, Tables, built_for
 from sqlqueue._database.sockets import SILENCE, enable_keepalive
-from sqlqueue._patches.dialects import skip_commits_in_autocommit
-from sqlqueue._patches.listeners import listen_once
 from sqlqueue.errors import UnusableDatabase
 
 from .base import (

@@ -15,7 +15,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._patches.listeners import listen_once
+from sqlqueue._database.patches.listeners import listen_once
 
 __all__ = ["has_snapshot_isolation", "without_snapshot_isolation"]
 

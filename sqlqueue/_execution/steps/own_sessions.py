@@ -24,9 +24,9 @@ from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
+from sqlqueue._database.patches.listeners import listen_once
+from sqlqueue._database.patches.sessions import report_connections
 from sqlqueue._model.runs.steps import StepFunction, current_step
-from sqlqueue._patches.listeners import listen_once
-from sqlqueue._patches.sessions import report_connections
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 

@@ -139,8 +139,8 @@ class World:
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
         for limit in ("PING_AFTER_IDLE", "KEPT_FOR_READS"):
-            patch.setattr(f"sqlqueue._patches.keeping.{limit}", 3600)  # real seconds
-        patch.setattr("sqlqueue._patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
+            patch.setattr(f"sqlqueue._database.patches.keeping.{limit}", 3600)  # real seconds
+        patch.setattr("sqlqueue._database.patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
         if self._locks_keys:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._features.waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))

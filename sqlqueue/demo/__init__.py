@@ -15,10 +15,10 @@ import click
 from sqlalchemy import create_engine, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
-from ._model.deliveries.backoff import Fixed
-from ._queue import Queue
-from .cli import main as sqlqueue
-from .errors import SqlQueueError
+from sqlqueue._model.deliveries.backoff import Fixed
+from sqlqueue._queue import Queue
+from sqlqueue.cli import main as sqlqueue
+from sqlqueue.errors import SqlQueueError
 
 __all__ = ["DemoFailed", "run"]
 

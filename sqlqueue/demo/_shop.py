@@ -18,12 +18,12 @@ from typing import Annotated
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
-from ._model.arguments.serialization import Sensitive
-from ._model.deliveries.backoff import Fixed
-from ._model.jobs.workflows import batch, chain
-from ._model.runs.context import JobContext
-from ._queue import Queue
-from ._worker import Worker
+from sqlqueue._model.arguments.serialization import Sensitive
+from sqlqueue._model.deliveries.backoff import Fixed
+from sqlqueue._model.jobs.workflows import batch, chain
+from sqlqueue._model.runs.context import JobContext
+from sqlqueue._queue import Queue
+from sqlqueue._worker import Worker
 
 __all__ = ["open_shop"]
 
