@@ -21,7 +21,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Queue, Worker
-from sqlqueue._worker.memory import memory_in_use
+from sqlqueue._worker.process.memory import memory_in_use
 from sqlqueue.relay import RabbitMQ
 from tests.support import brokers
 

@@ -33,11 +33,11 @@ from .errors import (
 
 if TYPE_CHECKING:
     from ._admin.batch_queries import BatchInfo
-    from ._admin.failed_queries import FailedGroup, FailedJob
-    from ._admin.job_queries import JobInfo, QueueStats
-    from ._admin.records import JobRecord
-    from ._admin.step_queries import SignalInfo, StepInfo
-    from ._admin.workers import WorkerInfo
+    from ._admin.failed.failed_queries import FailedGroup, FailedJob
+    from ._admin.fleet.workers import WorkerInfo
+    from ._admin.jobs.job_queries import JobInfo, QueueStats
+    from ._admin.jobs.records import JobRecord
+    from ._admin.jobs.step_queries import SignalInfo, StepInfo
     from ._features.finished.attempts import AttemptError
     from ._features.finished.statistics import JobStats
     from ._model.arguments.serialization import Sensitive
@@ -120,11 +120,11 @@ __all__ = [
 # signal handlers before it loads SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
     "._admin.batch_queries": ("BatchInfo",),
-    "._admin.failed_queries": ("FailedGroup", "FailedJob"),
-    "._admin.job_queries": ("JobInfo", "QueueStats"),
-    "._admin.records": ("JobRecord",),
-    "._admin.step_queries": ("SignalInfo", "StepInfo"),
-    "._admin.workers": ("WorkerInfo",),
+    "._admin.failed.failed_queries": ("FailedGroup", "FailedJob"),
+    "._admin.jobs.job_queries": ("JobInfo", "QueueStats"),
+    "._admin.jobs.records": ("JobRecord",),
+    "._admin.jobs.step_queries": ("SignalInfo", "StepInfo"),
+    "._admin.fleet.workers": ("WorkerInfo",),
     "._features.finished.attempts": ("AttemptError",),
     "._features.finished.statistics": ("JobStats",),
     "._model.deliveries.backoff": ("Exponential", "Fixed", "Steps"),

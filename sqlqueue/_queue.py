@@ -17,18 +17,18 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session
 
 from ._admin.batches import Batches
-from ._admin.changed_retries import ChangedRetries
 from ._admin.controls import Controls
-from ._admin.failed_jobs import FailedJobs
+from ._admin.failed.changed_retries import ChangedRetries
+from ._admin.failed.failed_jobs import FailedJobs
 from ._admin.finished_jobs import FinishedJobs
-from ._admin.job_filter import JobFilter
-from ._admin.job_queries import JobInfo, QueueStats
-from ._admin.records import JobRecord
+from ._admin.fleet.workers import WorkerInfo
+from ._admin.jobs.job_filter import JobFilter
+from ._admin.jobs.job_queries import JobInfo, QueueStats
+from ._admin.jobs.records import JobRecord
+from ._admin.jobs.search_terms import parse_search
+from ._admin.jobs.step_queries import SignalInfo
 from ._admin.reports import Reports
 from ._admin.results import Results
-from ._admin.search_terms import parse_search
-from ._admin.step_queries import SignalInfo
-from ._admin.workers import WorkerInfo
 from ._consumer.deliveries import Deliveries
 from ._database.connections import zope
 from ._database.connections.sessions import session_first

@@ -21,11 +21,11 @@ from prometheus_client.registry import Collector
 from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
-from ._admin.failed_queries import count_failed
-from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
-from ._admin.missing_keys import count_waiting_for_keys
+from ._admin.failed.failed_queries import count_failed
+from ._admin.jobs.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.report_cache import Cache
 from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
+from ._admin.storage.missing_keys import count_waiting_for_keys
 from ._database.connections.reporting import reporting
 from ._model.jobs.registry import Registry
 from ._queue import Queue, parts_of

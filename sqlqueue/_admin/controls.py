@@ -28,7 +28,7 @@ from sqlqueue._model.runs.steps import Kind
 from sqlqueue.errors import LockTimeout
 
 from .cutoffs import last_queued_id
-from .step_queries import StepInfo, open_waits
+from .jobs.step_queries import StepInfo, open_waits
 from .tree_cancellation import TreeCancellation
 
 __all__ = ["Controls", "lock_open_waits"]

@@ -12,11 +12,11 @@ from typing import Any, TypedDict, Unpack
 
 from sqlqueue.errors import OptionError
 
-from .job_filter import JobFilter
-from .records import JobRecord
+from .jobs.job_filter import JobFilter
+from .jobs.records import JobRecord
+from .jobs.search_terms import argument_terms
+from .jobs.states import FINISHED, check_state
 from .reports import Reports
-from .search_terms import argument_terms
-from .states import FINISHED, check_state
 
 __all__ = ["FinishedFilters", "FinishedJobs"]
 

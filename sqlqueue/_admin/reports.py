@@ -25,15 +25,15 @@ from sqlqueue._model.jobs.options import Key, check_id, check_integer, check_que
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue.errors import ArgumentError
 
-from .job_filter import JobFilter
-from .job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
+from .fleet.workers import WorkerInfo, list_workers
+from .jobs.job_filter import JobFilter
+from .jobs.job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
+from .jobs.records import JobRecord, may_show_values, read_job, visible_arguments
+from .jobs.search import Search
+from .jobs.states import QUEUED, QUEUED_FILTERS, check_state, in_state
+from .jobs.step_queries import SignalInfo, list_steps, untaken_signals
+from .jobs.why_waiting import explain
 from .polling import poll_intervals
-from .records import JobRecord, may_show_values, read_job, visible_arguments
-from .search import Search
-from .states import QUEUED, QUEUED_FILTERS, check_state, in_state
-from .step_queries import SignalInfo, list_steps, untaken_signals
-from .why_waiting import explain
-from .workers import WorkerInfo, list_workers
 
 __all__ = ["Reports"]
 

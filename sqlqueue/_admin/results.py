@@ -26,9 +26,9 @@ from sqlqueue._model.runs.context import current_run
 from sqlqueue.errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 
 from .batch_queries import get_batch
+from .jobs.records import JobRecord, read_job, record_of
+from .jobs.states import QUEUED, is_kept
 from .polling import poll_intervals
-from .records import JobRecord, read_job, record_of
-from .states import QUEUED, is_kept
 
 __all__ = ["Results"]
 

@@ -39,11 +39,9 @@ from sqlqueue.errors import JobTimeout
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import free_key_at_start
 
-from .adapters import LoopInThread, adapted
-from .event_loop import HandlerLoop
-from .gevent_timeouts import GreenletWatch, threads_are_greenlets
-from .greenlets import GREENLET_CALLS, await_only, greenlet_spawn
-from .handler_sessions import HandlerSession, SessionType
+from .async_handlers.adapters import LoopInThread, adapted
+from .async_handlers.event_loop import HandlerLoop
+from .async_handlers.greenlets import GREENLET_CALLS, await_only, greenlet_spawn
 from .judging import (
     COMMITTED_IN_TIME,
     RETURNED_IN_TIME,
@@ -58,8 +56,10 @@ from .run_writes import raise_if_halted
 from .steps.own_sessions import OwnSessions
 from .steps.runner import RunSteps
 from .steps.task_states import current_handler
-from .timeouts import AsyncWatch, ThreadWatch, Timeouts
-from .transactional import InSession
+from .time_limits.gevent_timeouts import GreenletWatch, threads_are_greenlets
+from .time_limits.timeouts import AsyncWatch, ThreadWatch, Timeouts
+from .transactions.handler_sessions import HandlerSession, SessionType
+from .transactions.transactional import InSession
 
 __all__ = ["Application", "HandlerCall"]
 

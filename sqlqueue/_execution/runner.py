@@ -27,14 +27,14 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.telemetry.tracing import REPORT_SECONDS
 from sqlqueue._model.text.failure import forget_variables, shortened
 
+from .async_handlers.event_loop import HandlerLoop, is_cancelled_with_host
+from .async_handlers.greenlets import greenlet_spawn
+from .async_handlers.lifespan import Lifespan
 from .checkpoints import load_cursor
-from .event_loop import HandlerLoop, is_cancelled_with_host
-from .greenlets import greenlet_spawn
 from .handler_call import Application, HandlerCall
 from .judging import Raised, judge
-from .lifespan import Lifespan
-from .timeouts import Timeouts
-from .transactional import InSession, run_in_session
+from .time_limits.timeouts import Timeouts
+from .transactions.transactional import InSession, run_in_session
 
 __all__ = ["Application", "run_delivery", "run_delivery_async"]
 

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from contextvars import copy_context
 
-from sqlqueue._execution.event_loop import HandlerLoop
-from sqlqueue._execution.lifespan import LifespanFactory
+from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
+from sqlqueue._execution.async_handlers.lifespan import LifespanFactory
 from sqlqueue._model.logs import log, logged_shard
 from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue.errors import UnusableDatabase
 
-from .main_thread import MainThread
 from .policy.shutdown import GRACE, check_interval
+from .process.main_thread import MainThread
 from .settings import Settings
 from .supervisor import Supervisor
 

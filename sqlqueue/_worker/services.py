@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 
 from sqlqueue._admin.controls import Controls
-from sqlqueue._admin.workers import HEARTBEAT_SECONDS
+from sqlqueue._admin.fleet.workers import HEARTBEAT_SECONDS
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import declared_throttles
@@ -24,32 +24,32 @@ from sqlqueue._queue import QueueParts
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue.events import WorkerStopping
 
-from .change_listener import ChangeListener
-from .claimer import Claimer
-from .ended_jobs import EndedJobs
-from .heartbeat import Heartbeat
-from .held_up_work import HeldUpWork
-from .host import WorkerHost
-from .in_flight import InFlight
-from .intake import Intake
-from .lease_renewer import LeaseRenewer
-from .maintenance import Maintenance
+from .idle.change_listener import ChangeListener
+from .idle.pulse import Pulse
 from .outages import LONGEST_OUTAGE, OutageMonitor
-from .outcome_reporter import OutcomeReporter
-from .periodic import Periodic, Task
+from .pipeline.claimer import Claimer
+from .pipeline.ended_jobs import EndedJobs
+from .pipeline.host import WorkerHost
+from .pipeline.in_flight import InFlight
+from .pipeline.intake import Intake
+from .pipeline.lease_renewer import LeaseRenewer
+from .pipeline.outcome_reporter import OutcomeReporter
+from .pipeline.series import OpenSeries
+from .pipeline.settler import Settler
+from .pipeline.slots import Slots
+from .pipeline.start_marker import StartMarker
 from .policy.claiming import REACHED_MAX_JOBS
 from .policy.grace import OutageGrace
 from .policy.refusals import Refusals
-from .pulse import Pulse
-from .repairer import REPAIR_EVERY, Repairer
-from .series import OpenSeries
 from .settings import Environment, Settings
-from .settler import Settler
-from .slots import Slots
-from .start_marker import StartMarker
 from .startup import start_up
-from .steering import STEER_EVERY, Steering
-from .vanished_workers import VanishedWorkers
+from .upkeep.heartbeat import Heartbeat
+from .upkeep.held_up_work import HeldUpWork
+from .upkeep.maintenance import Maintenance
+from .upkeep.periodic import Periodic, Task
+from .upkeep.repairer import REPAIR_EVERY, Repairer
+from .upkeep.steering import STEER_EVERY, Steering
+from .upkeep.vanished_workers import VanishedWorkers
 
 __all__ = ["Services"]
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Protocol
 from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue.events import WorkerEvent
 
-from .child_process import Fork
+from .process.child_process import Fork
 from .wakeups import Wakeup
 
 __all__ = ["Emit", "Environment", "Hosting", "Settings"]

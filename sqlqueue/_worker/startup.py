@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import migrations
-from sqlqueue._admin.same_tables import check_shard_is_distinct, marked
+from sqlqueue._admin.storage.same_tables import check_shard_is_distinct, marked
 from sqlqueue._consumer.server_check import find_obstacle, find_risks
 from sqlqueue._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of, table_name
 from sqlqueue._database.connections.addresses import Likeness
@@ -22,8 +22,8 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.shards import leads_elsewhere
 from sqlqueue._database.versions import HOW_TO_MIGRATE, table_version
-from sqlqueue._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
-from sqlqueue._execution.handler_sessions import is_async_type
+from sqlqueue._execution.time_limits.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
+from sqlqueue._execution.transactions.handler_sessions import is_async_type
 from sqlqueue._model.jobs.job import Job
 from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
 from sqlqueue._model.jobs.registry import Registry

@@ -17,8 +17,8 @@ from sqlalchemy import Engine
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.connecting import check_copying
 from sqlqueue._database.connections.quota import ConnectionQuota, Urgency, within_quota
-from sqlqueue._execution.event_loop import HandlerLoop
-from sqlqueue._execution.loop_pools import use_separate_pools
+from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
+from sqlqueue._execution.async_handlers.loop_pools import use_separate_pools
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log, logged_shard
@@ -27,11 +27,11 @@ from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._queue import QueueParts
 from sqlqueue.events import WorkerInterrupted, WorkerStopping
 
-from .host import WorkerHost
 from .isolation.loading import QueueLoader
-from .main_thread import MainThread
+from .pipeline.host import WorkerHost
 from .policy import shutdown
 from .policy.shutdown import GRACE
+from .process.main_thread import MainThread
 from .services import Services
 from .settings import Environment, Settings
 from .wakeups import SocketWakeup

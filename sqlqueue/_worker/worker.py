@@ -21,7 +21,7 @@ from typing import Any
 
 from sqlqueue._consumer.consumer import host_name
 from sqlqueue._consumer.deliveries import check_lease, check_queues, check_weights
-from sqlqueue._execution.blocking_calls import BlockingCalls
+from sqlqueue._execution.async_handlers.blocking_calls import BlockingCalls
 from sqlqueue._model.deliveries.backoff import seconds
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import check_integer

@@ -11,8 +11,8 @@ from typing import Any
 import sqlalchemy as sa
 from kombu.utils import json as kombu_json
 
-from sqlqueue._admin.records import start_of
-from sqlqueue._admin.worker_descriptions import HealthyWorker
+from sqlqueue._admin.fleet.worker_descriptions import HealthyWorker
+from sqlqueue._admin.jobs.records import start_of
 from sqlqueue._model.arguments.serialization import HIDDEN, MESSAGE, REST, from_json, without_reserved
 from sqlqueue._model.arguments.task_payloads import task_entry
 from sqlqueue._model.jobs.task_ids import made_up_id

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from celery.concurrency import ALIASES
 
 from celery import Celery
-from sqlqueue._admin.worker_descriptions import HealthyWorker, healthy_workers
+from sqlqueue._admin.fleet.worker_descriptions import HealthyWorker, healthy_workers
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import require_v4
 from sqlqueue._tasks.bridge import Bridge

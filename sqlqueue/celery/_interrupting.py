@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 
 from celery.exceptions import SoftTimeLimitExceeded
 
-from sqlqueue._execution.gevent_timeouts import GreenletWatch, threads_are_greenlets
-from sqlqueue._execution.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
+from sqlqueue._execution.time_limits.gevent_timeouts import GreenletWatch, threads_are_greenlets
+from sqlqueue._execution.time_limits.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
 from sqlqueue._model.jobs.tasks import Interrupted
 from sqlqueue._tasks.runs import TaskRun
 

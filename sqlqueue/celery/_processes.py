@@ -17,8 +17,8 @@ from typing import NamedTuple
 import billiard
 
 from celery import Celery, signals
-from sqlqueue._execution.fragile_code import is_closing_chord
-from sqlqueue._execution.timeouts import frames_from
+from sqlqueue._execution.time_limits.fragile_code import is_closing_chord
+from sqlqueue._execution.time_limits.timeouts import frames_from
 
 from ._logs import logging_set_up
 from ._requests import WorkerInfo

@@ -11,7 +11,7 @@ from typing import TypeVar
 import sqlalchemy as sa
 from kombu.exceptions import OperationalError
 
-from sqlqueue._admin.states import in_state
+from sqlqueue._admin.jobs.states import in_state
 from sqlqueue._consumer.lanes import find_lanes, in_lane
 from sqlqueue._database import DATABASE_ERRORS, by_ready_index, first_line, now
 from sqlqueue._database.schema import FAR, Tables

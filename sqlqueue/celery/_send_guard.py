@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from sqlqueue._execution.timeouts import frames_from
+from sqlqueue._execution.time_limits.timeouts import frames_from
 from sqlqueue._tasks.runs import TaskRun, current_task
 
 from ._errors import translating_outages

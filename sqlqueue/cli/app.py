@@ -20,7 +20,7 @@ import click
 from sqlqueue._database import missing_file
 from sqlqueue._database.dialects.urls import with_paths_from
 from sqlqueue._queue import Queue, narrowed, parts_of
-from sqlqueue._worker.import_path import add_current_directory
+from sqlqueue._worker.process.import_path import add_current_directory
 from sqlqueue.errors import OptionError, SqlQueueError
 
 from .app_lookup import APP, App, import_app, import_hint

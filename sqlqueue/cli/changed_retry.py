@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 import click
 
-from sqlqueue._admin.changed_retries import RetryChanges
-from sqlqueue._admin.rewind_lines import describe_rewind
-from sqlqueue._admin.typed_arguments import TypedText
+from sqlqueue._admin.failed.changed_retries import RetryChanges
+from sqlqueue._admin.failed.rewind_lines import describe_rewind
+from sqlqueue._admin.failed.typed_arguments import TypedText
 from sqlqueue._queue import Queue, parts_of
 
 from .app import tell

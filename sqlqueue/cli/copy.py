@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import click
 
-from sqlqueue._admin.copying import copy_queue
+from sqlqueue._admin.storage.copying import copy_queue
 from sqlqueue._database import missing_file
 from sqlqueue._queue import Queue, parts_of
 

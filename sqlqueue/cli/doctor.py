@@ -13,8 +13,8 @@ import click
 import sqlalchemy as sa
 
 from sqlqueue import migrations
-from sqlqueue._admin.missing_keys import count_waiting_for_keys, find_missing_keys
-from sqlqueue._admin.workers import is_unserved
+from sqlqueue._admin.fleet.workers import is_unserved
+from sqlqueue._admin.storage.missing_keys import count_waiting_for_keys, find_missing_keys
 from sqlqueue._consumer.server_check import find_obstacle, find_risks
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from sqlqueue._database.connections.addresses import is_same_database
@@ -25,7 +25,7 @@ from sqlqueue._database.id_counters import find_low_counters
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.session_check import Note, examine_sessions
 from sqlqueue._database.versions import HOW_TO_MIGRATE, table_version
-from sqlqueue._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
+from sqlqueue._execution.time_limits.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._schedules.declared_rows import find_conflicts
 from sqlqueue._schedules.stored_rows import scheduled_jobs

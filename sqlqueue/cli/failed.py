@@ -13,11 +13,11 @@ from typing import Any
 
 import click
 
-from sqlqueue._admin.changed_retries import RetryChanges
 from sqlqueue._admin.cutoffs import failure_cutoff
-from sqlqueue._admin.failed_jobs import FailedJobs
-from sqlqueue._admin.job_filter import JobFilter
-from sqlqueue._admin.retry_reports import RetryReport, preview_unserved, unserved_warnings
+from sqlqueue._admin.failed.changed_retries import RetryChanges
+from sqlqueue._admin.failed.failed_jobs import FailedJobs
+from sqlqueue._admin.failed.retry_reports import RetryReport, preview_unserved, unserved_warnings
+from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._model.arguments.serialization import from_json, without_reserved
 from sqlqueue._model.jobs.options import check_queue_name
 from sqlqueue._model.text.failure import Reason

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from tempfile import TemporaryDirectory
 
-from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
+from sqlqueue._execution.time_limits.gevent_timeouts import threads_are_greenlets
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of

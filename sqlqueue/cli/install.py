@@ -19,7 +19,7 @@ from sqlqueue._database.defects import Defect, find_defects
 from sqlqueue._database.versions import table_version
 from sqlqueue._deprecated import install_flags
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._worker.import_path import add_current_directory
+from sqlqueue._worker.process.import_path import add_current_directory
 from sqlqueue.errors import SqlQueueError
 from sqlqueue.install._code import RevisionCode, repair_code, upgrade_code
 from sqlqueue.install._errors import InstallError

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import shlex
 
-from sqlqueue._admin.display import can_run_now, why_not_run
-from sqlqueue._admin.step_queries import StepInfo
+from sqlqueue._admin.jobs.display import can_run_now, why_not_run
+from sqlqueue._admin.jobs.step_queries import StepInfo
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._queue import Queue, parts_of
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from sqlqueue._admin.display import (
+from sqlqueue._admin.jobs.display import (
     format_age,
     format_arguments,
     format_duration,
@@ -24,12 +24,12 @@ from sqlqueue._admin.display import (
     timeline,
     waits_for_ever,
 )
-from sqlqueue._admin.fair_keys import largest_backlogs
-from sqlqueue._admin.job_filter import JobFilter
-from sqlqueue._admin.job_queries import info_of
-from sqlqueue._admin.records import JobRecord
-from sqlqueue._admin.search_terms import parse_search
-from sqlqueue._admin.states import QUEUED, STATE_FILTERS, STATES
+from sqlqueue._admin.jobs.fair_keys import largest_backlogs
+from sqlqueue._admin.jobs.job_filter import JobFilter
+from sqlqueue._admin.jobs.job_queries import info_of
+from sqlqueue._admin.jobs.records import JobRecord
+from sqlqueue._admin.jobs.search_terms import parse_search
+from sqlqueue._admin.jobs.states import QUEUED, STATE_FILTERS, STATES
 from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.typed_values import syntax_error

@@ -10,7 +10,7 @@ from itertools import islice
 
 import click
 
-from sqlqueue._admin import reencryption
+from sqlqueue._admin.storage import reencryption
 from sqlqueue._queue import parts_of
 
 from .app import Failure, WrongUsage, load_jobs, open_queue, takes_app

@@ -11,13 +11,13 @@ from dataclasses import asdict
 
 import click
 
-from sqlqueue._admin.job_queries import QueueStats, by_state
+from sqlqueue._admin.fleet.workers import WorkerInfo
+from sqlqueue._admin.jobs.job_queries import QueueStats, by_state
+from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.report_cache import MAX_CACHE_SECONDS
-from sqlqueue._admin.states import QUEUED
-from sqlqueue._admin.workers import WorkerInfo
 from sqlqueue._consumer.consumer import host_name
 from sqlqueue._queue import Queue, parts_of
-from sqlqueue._worker.heartbeat import MAX_LISTED
+from sqlqueue._worker.upkeep.heartbeat import MAX_LISTED
 
 from .app import Failure, open_queue, takes_database
 from .job_options import takes_json

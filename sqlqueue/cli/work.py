@@ -25,11 +25,11 @@ from sqlqueue._consumer.deliveries import check_queues
 from sqlqueue._model.text.extras import install_command
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker import Worker
-from sqlqueue._worker.channel import Channel
 from sqlqueue._worker.group.cores import usable_cores
 from sqlqueue._worker.group.group import Group
 from sqlqueue._worker.group.messages import Failed, Shards
 from sqlqueue._worker.group.reporter import Reporter
+from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.worker import settings_of
 from sqlqueue.events import Event
 

@@ -11,18 +11,18 @@ from functools import partial
 from typing import Any
 
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._execution.blocking_calls import BlockingCalls
-from sqlqueue._execution.greenlets import GREENLET_CALLS, await_only, can_await
-from sqlqueue._execution.handler_sessions import HandlerSession, SessionType, open_within_share
-from sqlqueue._execution.lifespan import Lifespan
+from sqlqueue._execution.async_handlers.blocking_calls import BlockingCalls
+from sqlqueue._execution.async_handlers.greenlets import GREENLET_CALLS, await_only, can_await
+from sqlqueue._execution.async_handlers.lifespan import Lifespan
 from sqlqueue._execution.runner import run_delivery, run_delivery_async
-from sqlqueue._execution.transactional import Complete, Work, run_in_session
+from sqlqueue._execution.transactions.handler_sessions import HandlerSession, SessionType, open_within_share
+from sqlqueue._execution.transactions.transactional import Complete, Work, run_in_session
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import Queue, QueueParts, parts_of
-from sqlqueue._worker.host import WorkerHost
+from sqlqueue._worker.pipeline.host import WorkerHost
 from sqlqueue._worker.settings import Settings
 
 from ._deaths import WorkerDied, dies_now

@@ -22,7 +22,7 @@ from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import jobs_bind
 from sqlqueue._driver.wait import make_new_jobs_due
-from sqlqueue._execution.greenlets import await_only, can_await
+from sqlqueue._execution.async_handlers.greenlets import await_only, can_await
 from sqlqueue._features.unique.taking import taken_among
 from sqlqueue._model.deliveries.endings import LEAVING
 from sqlqueue._model.deliveries.outcomes import Status

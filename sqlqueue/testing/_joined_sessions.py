@@ -15,7 +15,12 @@ from sqlqueue._database.connections.sessions import is_sharded, pinned
 from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
 from sqlqueue._database.patches.session_scopes import registered
 from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
-from sqlqueue._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
+from sqlqueue._execution.transactions.handler_sessions import (
+    HandlerSession,
+    SessionType,
+    checked_session,
+    is_async_type,
+)
 from sqlqueue.errors import NotTransactional
 
 __all__ = ["open_joined"]

@@ -19,7 +19,7 @@ from sqlqueue._database.connections.sessions import check_async, is_sharded, syn
 from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.shards import find_shard, shard_at
-from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
+from sqlqueue._execution.async_handlers.greenlets import await_only, can_await, greenlet_spawn
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._queue import Queue, parts_of
 

@@ -26,7 +26,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from sqlqueue._admin.job_filter import MAX_ID
+from sqlqueue._admin.jobs.job_filter import MAX_ID
 from sqlqueue._admin.report_cache import Cache
 from sqlqueue._database.connections.reporting import OutOfTime
 from sqlqueue._model.logs import log, logged_shard

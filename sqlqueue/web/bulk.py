@@ -19,10 +19,10 @@ from typing import TypeAlias
 from sqlalchemy.exc import SQLAlchemyError
 
 from sqlqueue._admin.cutoffs import failure_cutoff, last_queued_id
-from sqlqueue._admin.failed_jobs import FailedJobs
-from sqlqueue._admin.failed_queries import cancelled_among
-from sqlqueue._admin.job_filter import MAX_ID, JobFilter
-from sqlqueue._admin.retry_reports import RetryReport
+from sqlqueue._admin.failed.failed_jobs import FailedJobs
+from sqlqueue._admin.failed.failed_queries import cancelled_among
+from sqlqueue._admin.failed.retry_reports import RetryReport
+from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
 from sqlqueue._database import in_groups
 from sqlqueue._database.connections.reporting import OutOfTime
 from sqlqueue._model.logs import log

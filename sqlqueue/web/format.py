@@ -12,7 +12,7 @@ from functools import partial
 
 from markupsafe import Markup
 
-from sqlqueue._admin.display import (
+from sqlqueue._admin.jobs.display import (
     can_run_now,
     format_age,
     format_arguments,

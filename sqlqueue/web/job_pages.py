@@ -10,12 +10,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.display import can_run_now, timeline
-from sqlqueue._admin.failed_queries import group_failed
-from sqlqueue._admin.job_filter import MAX_ID, JobFilter
-from sqlqueue._admin.records import JobRecord, select_records
-from sqlqueue._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
-from sqlqueue._admin.stored_errors import describe_replay, find_stored_errors
+from sqlqueue._admin.failed.failed_queries import group_failed
+from sqlqueue._admin.failed.stored_errors import describe_replay, find_stored_errors
+from sqlqueue._admin.jobs.display import can_run_now, timeline
+from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.jobs.records import JobRecord, select_records
+from sqlqueue._admin.jobs.states import FINISHED, QUEUED, QUEUED_FILTERS
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._model.text.failure import Reason

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from sqlqueue._admin.changed_retries import RetryChanges
-from sqlqueue._admin.records import JobRecord
-from sqlqueue._admin.rewind_lines import describe_rewind
-from sqlqueue._admin.typed_arguments import TypedText, takes_anything
+from sqlqueue._admin.failed.changed_retries import RetryChanges
+from sqlqueue._admin.failed.rewind_lines import describe_rewind
+from sqlqueue._admin.failed.typed_arguments import TypedText, takes_anything
+from sqlqueue._admin.jobs.records import JobRecord
 from sqlqueue._model.arguments.encryption import PLACEHOLDERS
 from sqlqueue._model.arguments.serialization import REST
 from sqlqueue._model.arguments.signature import Signature

@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.shards import COUNT_TIME_LIMIT, ask_shards
-from sqlqueue._admin.states import QUEUED
 
 from .format import describe_error
 from .job_pages import list_jobs

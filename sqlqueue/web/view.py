@@ -9,10 +9,10 @@ from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
+from sqlqueue._admin.jobs.search import Search
+from sqlqueue._admin.jobs.search_terms import check_search_text, parse_search
 from sqlqueue._admin.report_cache import Cache, unless_out_of_time
-from sqlqueue._admin.search import Search
-from sqlqueue._admin.search_terms import check_search_text, parse_search
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.jobs.options import Key

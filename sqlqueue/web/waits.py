@@ -7,7 +7,7 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from sqlqueue._admin.controls import lock_open_waits
-from sqlqueue._admin.display import why_not_run
+from sqlqueue._admin.jobs.display import why_not_run
 from sqlqueue._features.steps.signals import lock_row, mailbox_key
 from sqlqueue._model.arguments.typed_values import parse_value
 from sqlqueue._model.runs.steps import Kind

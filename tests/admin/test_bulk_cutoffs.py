@@ -38,7 +38,7 @@ def test_a_slow_retry_leaves_the_jobs_that_are_cancelled_meanwhile(queue, databa
         queue.cancel(ids[2])
         queue.cancel(ids[3])
 
-    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=meanwhile))
+    monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=meanwhile))
     if how == "command":
         assert done("failed", "retry", "--all", "--rate", "1", "--url", database.url).startswith("2 jobs put back\n")
     else:
@@ -49,7 +49,9 @@ def test_a_slow_retry_leaves_the_jobs_that_are_cancelled_meanwhile(queue, databa
 
 def test_a_slow_retry_does_not_wait_for_the_jobs_that_it_leaves(queue, ids, monkeypatch):
     pauses = []
-    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: pauses.append(queue.cancel(ids[3]))))
+    monkeypatch.setattr(
+        "sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: pauses.append(queue.cancel(ids[3])))
+    )
     assert (queue.failed.retry(all=True, rate=1), len(pauses)) == (3, 2)
 
 

@@ -75,21 +75,23 @@ def test_each_queue_without_a_live_worker_is_named_once(queue, observer, retry, 
 
 def test_a_slow_retry_warns_at_its_first_job(queue, fail, caplog, monkeypatch):
     seen = []
-    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: seen.extend(caplog.messages)))
+    monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: seen.extend(caplog.messages)))
     queue.failed.retry(id=[fail(), fail()], rate=1)
     assert UNSERVED.format("old") in seen
 
 
 def test_the_rate_of_the_command_holds_for_ids(retry, fail, monkeypatch):
     pauses = []
-    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=pauses.append))
+    monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=pauses.append))
     retry(fail(), fail(), fail(), "--rate", 2)
     assert pauses == [0.5, 0.5]
 
 
 def test_jobs_return_in_the_order_of_their_ids_however_they_are_typed(queue, retry, fail, monkeypatch):
     claimed = []
-    monkeypatch.setattr("sqlqueue._admin.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: claimed.extend(queue.claim("old"))))
+    monkeypatch.setattr(
+        "sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: claimed.extend(queue.claim("old")))
+    )
     first = fail(ordered_by="ann")
     second = fail(ordered_by="ann")
     retry(second, first, "--rate", 1)

@@ -778,7 +778,7 @@ def test_work_does_without_what_only_unix_has(shop: Path, engine_of_shop: Engine
         monkeypatch.delattr(os, name)
     for name in ("fcntl", "pwd", "resource"):
         monkeypatch.setitem(sys.modules, name, None)
-    monkeypatch.setattr("sqlqueue._worker.memory.open", _no_such_file, raising=False)  # there is no /proc
+    monkeypatch.setattr("sqlqueue._worker.process.memory.open", _no_such_file, raising=False)  # there is no /proc
     result = run("work", "--app", "shop:queue", "--once", "--max-memory", "100000")
     assert (result.exit_code, result.stderr.splitlines()[-1][-6:]) == (0, "1 done")
 

@@ -65,7 +65,7 @@ FAULTS_IN_SERIES = {
     "the hold is not ended": ("sqlqueue._consumer.settlements.end_holds", lambda *arguments: None, "I6"),
     "no commit between two jobs": ("sqlqueue._consumer.outcome_writer.complete_one", lambda *arguments: True, "I3 O1|O1"),
     "no search for urgent jobs": ("sqlqueue._consumer.series.rivals_of", lambda *arguments: (["SELECT NULL"], {}), "C2"),
-    "the rest does not go back": ("sqlqueue._worker.series.MAX_WAIT", 60, "W7"),
+    "the rest does not go back": ("sqlqueue._worker.pipeline.series.MAX_WAIT", 60, "W7"),
 }
 
 
@@ -145,7 +145,7 @@ FAULTS_IN_TASKS = {
     "no notice": ("sqlqueue._lifecycle.transition.notice_jobs", lambda *arguments: [], "T2"),
     "no revocation": ("sqlqueue._consumer.screening.find_revoked", lambda *arguments: set(), "T3"),
     "a revoked task goes back": ("sqlqueue._tasks.handing_back.revoked_among", lambda *arguments: set(), "T5"),
-    "no mark": ("sqlqueue._worker.start_marker.mark_all", lambda *arguments, **options: True, "T4"),
+    "no mark": ("sqlqueue._worker.pipeline.start_marker.mark_all", lambda *arguments, **options: True, "T4"),
     "the mark stays": ("sqlqueue._consumer.settlements.set_marks", lambda *arguments, **options: None, "T1"),
 }
 

@@ -145,7 +145,7 @@ FAULTS = {
     "a retry forgets unfinished children": ("sqlqueue._lifecycle.rewinding.queued_below", lambda *arguments: [], "D1"),
     "run_now keeps the stored end": ("sqlqueue._lifecycle.suspensions.end_waits_now", count_waits_only, "I4 .* does not go on"),
     "skip_wait times out a signal": ("sqlqueue._lifecycle.suspensions.end_waits_now", end_signals_too, "I4 .* has ended before"),
-    "a retry stores no arguments": ("sqlqueue._admin.changed_retries.store_arguments", lambda *arguments: None, "F2 .* runs with"),
+    "a retry stores no arguments": ("sqlqueue._admin.failed.changed_retries.store_arguments", lambda *arguments: None, "F2 .* runs with"),
 }
 
 

@@ -17,12 +17,12 @@ from typing import Any
 import pytest
 
 from sqlqueue import Delivery, JobContext, Queue, Worker
-from sqlqueue._admin import failed_queries as failed_jobs
 from sqlqueue._admin import report_cache
-from sqlqueue._admin.pruning import prune_keys
-from sqlqueue._admin.reencryption import reencrypt
-from sqlqueue._admin.step_sweeps import StepSweeps
-from sqlqueue._admin.workers import Idle, register_worker
+from sqlqueue._admin.failed import failed_queries as failed_jobs
+from sqlqueue._admin.fleet.workers import Idle, register_worker
+from sqlqueue._admin.storage.pruning import prune_keys
+from sqlqueue._admin.storage.reencryption import reencrypt
+from sqlqueue._admin.storage.step_sweeps import StepSweeps
 from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
@@ -69,17 +69,17 @@ from sqlqueue._database.versions import has_v2, has_v3, has_v4
 from sqlqueue._driver import insert as store_jobs
 from sqlqueue._driver.claim import ClaimedRow, Lease
 from sqlqueue._driver.own_row import lock_delivery
-from sqlqueue._execution import timeouts
-from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
+from sqlqueue._execution.async_handlers.blocking_calls import MAX_THREADS, BlockingCalls
+from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._execution.checkpoints import save_checkpoint
-from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.run_writes import update_own_row
 from sqlqueue._execution.steps import recorder as step_recorder
 from sqlqueue._execution.steps.history import MAX_CLOCK_ERROR
 from sqlqueue._execution.steps.suspending import suspend
-from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
-from sqlqueue._execution.timeouts import Watch as TimeoutWatch
+from sqlqueue._execution.time_limits import timeouts
+from sqlqueue._execution.time_limits.timeouts import ThreadWatch, Timeouts
+from sqlqueue._execution.time_limits.timeouts import Watch as TimeoutWatch
 from sqlqueue._features.steps.records import end_waits_now
 from sqlqueue._features.unique import freeing as unique_keys
 from sqlqueue._features.unique.freeing import LONGEST_AGO, start
@@ -124,34 +124,37 @@ from sqlqueue._tasks.bridge import Bridge
 from sqlqueue._tasks.handing_back import HandBack
 from sqlqueue._tasks.moving import Report as MoveReport
 from sqlqueue._tasks.runs import TaskRun
-from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
-from sqlqueue._worker import lease_renewer as renewing
-from sqlqueue._worker.async_jobs import AsyncJobs
-from sqlqueue._worker.child_process import ChildProcess
-from sqlqueue._worker.claimer import Claimer
-from sqlqueue._worker.ended_jobs import EndedJobs
+from sqlqueue._worker import Summary, outages, wakeups
 from sqlqueue._worker.group import group as process_group
 from sqlqueue._worker.group import log_relay
 from sqlqueue._worker.group import member as group_member
 from sqlqueue._worker.group import messages as group_messages
 from sqlqueue._worker.group.reporter import Reporter
-from sqlqueue._worker.host import WorkerHost
+from sqlqueue._worker.idle import change_listener
 from sqlqueue._worker.isolation.loading import QueueLoader
-from sqlqueue._worker.lease_renewer import LeaseRenewer
-from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
-from sqlqueue._worker.periodic import Periodic, Task
+from sqlqueue._worker.pipeline import in_flight
+from sqlqueue._worker.pipeline import lease_renewer as renewing
+from sqlqueue._worker.pipeline.async_jobs import AsyncJobs
+from sqlqueue._worker.pipeline.claimer import Claimer
+from sqlqueue._worker.pipeline.ended_jobs import EndedJobs
+from sqlqueue._worker.pipeline.host import WorkerHost
+from sqlqueue._worker.pipeline.lease_renewer import LeaseRenewer
+from sqlqueue._worker.pipeline.settler import Settler
+from sqlqueue._worker.pipeline.slots import Slots
 from sqlqueue._worker.policy import claiming as claim_policy
 from sqlqueue._worker.policy import fleet as fleet_policy
 from sqlqueue._worker.policy import leases as lease_policy
 from sqlqueue._worker.policy import polling as poll_policy
 from sqlqueue._worker.policy import settling as settle_policy
 from sqlqueue._worker.policy import shutdown as shutdown_policy
+from sqlqueue._worker.process.child_process import ChildProcess
+from sqlqueue._worker.process.memory import memory_in_use
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment
-from sqlqueue._worker.settler import Settler
-from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
+from sqlqueue._worker.upkeep import maintenance, steering
+from sqlqueue._worker.upkeep.periodic import Periodic, Task
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
 from sqlqueue._worker.worker import check_jobs, request_stop, settings_of
 from sqlqueue.middleware import _asking as asking

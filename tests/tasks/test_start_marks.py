@@ -169,7 +169,7 @@ def test_a_task_waits_while_its_start_cannot_be_recorded(shop, queue, observer, 
 
     shop.note.apply_async((1,), max_attempts=3)
     with monkeypatch.context() as full, caplog.at_level(logging.WARNING):
-        full.setattr("sqlqueue._worker.start_marker.mark_all", refuse)
+        full.setattr("sqlqueue._worker.pipeline.start_marker.mark_all", refuse)
         queue.drain()
     assert (shop.ran, [(row["attempts"], row["max_attempts"]) for row in jobs(observer, queue)]) == ([], [(0, 3)])
     assert "could not be recorded" in caplog.text

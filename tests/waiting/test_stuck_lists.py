@@ -122,7 +122,7 @@ def test_a_repair_locks_at_most_fifty_keys_at_a_time(fleet):
 
 
 def test_a_long_repair_lets_other_maintenance_in(fleet, monkeypatch):
-    monkeypatch.setattr("sqlqueue._worker.repairer.MAX_PER_RUN", 2)
+    monkeypatch.setattr("sqlqueue._worker.upkeep.repairer.MAX_PER_RUN", 2)
     fleet.stop(park_tenants(fleet, 5))
     Clock(fleet.queue).advance(HOUR)
     worker = fleet.deploy(by_tenant())
@@ -262,7 +262,7 @@ def test_short_lived_workers_run_waiters_before_a_later_backlog(fleet, rate, set
 
 
 def test_short_lived_workers_reach_more_keys_than_each_repairs(fleet, monkeypatch):
-    monkeypatch.setattr("sqlqueue._worker.repairer.MAX_PER_RUN", 1)
+    monkeypatch.setattr("sqlqueue._worker.upkeep.repairer.MAX_PER_RUN", 1)
     fleet.stop(park_tenants(fleet, 3))
     started = []
     for _ in range(3):

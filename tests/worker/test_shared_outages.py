@@ -130,7 +130,7 @@ def test_a_worker_that_did_not_claim_during_the_outage_gives_a_grace(queue, work
 
 
 def test_an_error_that_is_not_the_databases_gives_no_grace(queue, worker, runs, monkeypatch):
-    monkeypatch.setattr("sqlqueue._worker.heartbeat.describe_worker", lambda registry: 1 / 0)
+    monkeypatch.setattr("sqlqueue._worker.upkeep.heartbeat.describe_worker", lambda registry: 1 / 0)
     lease_elsewhere(queue)
     skip(queue, worker, 2 * LEASE)
     worker.step("heartbeat")

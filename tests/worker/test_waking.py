@@ -698,7 +698,7 @@ def test_without_rights_on_the_register_a_worker_looks(runs: Runs, engine: Engin
     def refused(*arguments: Any, **options: Any) -> None:
         raise sa.exc.ProgrammingError("UPDATE", {}, Exception("permission denied"))
 
-    monkeypatch.setattr("sqlqueue._worker.idle_registration.set_idle", refused)
+    monkeypatch.setattr("sqlqueue._worker.idle.idle_registration.set_idle", refused)
     with asleep(runs.queue) as worker:
         from_elsewhere(engine, runs.queue)
         worker.run_until(lambda: runs.count, within=0.1)

@@ -12,10 +12,10 @@ import sqlalchemy as sa
 
 from sqlqueue._database.connections import zope
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._execution.greenlets import await_only, can_await, greenlet_spawn
-from sqlqueue._execution.handler_sessions import HandlerSession
+from sqlqueue._execution.async_handlers.greenlets import await_only, can_await, greenlet_spawn
 from sqlqueue._execution.run_writes import halt_as_stale
-from sqlqueue._execution.transactional import run_step_in_session
+from sqlqueue._execution.transactions.handler_sessions import HandlerSession
+from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
 from sqlqueue._model.deliveries.findings import EXCUSED
 from sqlqueue._model.deliveries.outcomes import Release, Retry, cause_of

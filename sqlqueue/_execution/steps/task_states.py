@@ -13,7 +13,7 @@ from contextvars import Context, ContextVar
 from types import MethodType
 from typing import Any, TypeAlias
 
-from sqlqueue._execution.timeouts import frames_of_coroutine
+from sqlqueue._execution.time_limits.timeouts import frames_of_coroutine
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import current_step
 
@@ -22,7 +22,7 @@ __all__ = ["Task", "awaited_by", "current_handler", "find_busy", "is_inside_time
 Future: TypeAlias = "asyncio.Future[Any]"
 Task: TypeAlias = "asyncio.Task[Any]"
 
-CALLING_HANDLER = ("sqlqueue._execution.handler_call", "sqlqueue._execution.timeouts")
+CALLING_HANDLER = ("sqlqueue._execution.handler_call", "sqlqueue._execution.time_limits.timeouts")
 GROUP_MODULES = ("asyncio.taskgroups", "anyio._backends._asyncio")
 HANDOVERS = ("Semaphore.acquire", "Lock.acquire", "Barrier.wait", "Queue.get", "Queue.put", "Queue.join", "wait")
 

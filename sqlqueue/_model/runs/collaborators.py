@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 class TimeoutWatch(Protocol):
     """
-    Enforces the timeout of one run. `Watch` in `_execution/timeouts.py` documents the members.
+    Enforces the timeout of one run. `Watch` in `_execution/time_limits/timeouts.py` documents the members.
     """
 
     fired: bool

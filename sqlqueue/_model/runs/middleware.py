@@ -2,7 +2,7 @@
 How middleware runs around a handler.
 
 Sync middleware wraps sync handlers, and async middleware wraps async handlers. `Around` serves both. Mixed pairs go
-through `_execution/adapters.py`.
+through `_execution/async_handlers/adapters.py`.
 """
 
 from __future__ import annotations

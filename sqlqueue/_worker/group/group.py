@@ -13,9 +13,9 @@ from multiprocessing.connection import wait
 from queue import SimpleQueue
 
 from sqlqueue._model.logs import log
-from sqlqueue._worker.channel import Channel
-from sqlqueue._worker.child_process import ChildProcess, describe_exit
-from sqlqueue._worker.main_thread import MainThread
+from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.process.main_thread import MainThread
 from sqlqueue._worker.settings import Settings
 from sqlqueue.events import Event
 

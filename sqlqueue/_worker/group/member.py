@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.text.wording import duration_text
-from sqlqueue._worker.child_process import ChildProcess
 from sqlqueue._worker.policy.shutdown import GRACE
-from sqlqueue._worker.stacks import summarize
+from sqlqueue._worker.process.child_process import ChildProcess
+from sqlqueue._worker.process.stacks import summarize
 from sqlqueue.events import Event
 
 from .messages import Ended, Failed, Heartbeat, Loaded, Log, Logged, LogLine, Shards, Stop

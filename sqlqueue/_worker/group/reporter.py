@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Iterable
 
 from sqlqueue._model.telemetry.event_bus import Listeners
-from sqlqueue._worker.channel import Channel
-from sqlqueue._worker.child_process import die_with_subprocesses
+from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.child_process import die_with_subprocesses
 from sqlqueue._worker.worker import Worker, request_stop
 from sqlqueue.events import Event, WorkerStarting
 

@@ -11,19 +11,19 @@ from contextlib import closing
 from dataclasses import replace
 from queue import SimpleQueue
 
-from sqlqueue._execution.adapters import await_on
-from sqlqueue._execution.event_loop import HandlerLoop
-from sqlqueue._execution.loop_pools import use_separate_pools
+from sqlqueue._execution.async_handlers.adapters import await_on
+from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
+from sqlqueue._execution.async_handlers.loop_pools import use_separate_pools
 from sqlqueue._execution.runner import Application, run_delivery, run_delivery_async
-from sqlqueue._execution.timeouts import Timeouts
+from sqlqueue._execution.time_limits.timeouts import Timeouts
 from sqlqueue._model.deliveries.outcomes import DONE, Outcome
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import words_of
 from sqlqueue._queue import parts_of
-from sqlqueue._worker.channel import Channel
-from sqlqueue._worker.memory import memory_in_use
-from sqlqueue._worker.signals import in_main_thread
+from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.memory import memory_in_use
+from sqlqueue._worker.process.signals import in_main_thread
 from sqlqueue.errors import RegistrationError
 
 from .exceptions import pack

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from types import FunctionType, TracebackType
 
 from sqlqueue._model.text.failure import words_of
-from sqlqueue._worker.stacks import Frame
+from sqlqueue._worker.process.stacks import Frame
 
 __all__ = ["PackedError", "pack", "traceback_of"]
 

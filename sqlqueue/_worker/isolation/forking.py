@@ -20,8 +20,8 @@ from typing import Any
 
 from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._queue import Queue
-from sqlqueue._worker import child_process
-from sqlqueue._worker.channel import Channel
+from sqlqueue._worker.process import child_process
+from sqlqueue._worker.process.channel import Channel
 
 from .loading import QueueLoader
 

@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable
 
 from sqlqueue._execution.checkpoints import save_checkpoint
-from sqlqueue._execution.timeouts import Timeouts, Watch
+from sqlqueue._execution.time_limits.timeouts import Timeouts, Watch
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.runs.handler_run import HandlerRun, Host, Store
 from sqlqueue._model.runs.held_job import HeldJob
-from sqlqueue._worker.channel import Channel
-from sqlqueue._worker.child_process import die_with_subprocesses
+from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.child_process import die_with_subprocesses
 
 from .messages import SYNC_SECONDS, AskLease, Finished, Run, RunState
 

@@ -21,7 +21,7 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
-from sqlqueue._worker.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
 from sqlqueue._worker.settings import Settings
 from sqlqueue.errors import OptionError, RegistrationError
 from sqlqueue.events import JobProgressed

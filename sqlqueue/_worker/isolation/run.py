@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import cast
 
 from sqlqueue._execution.runner import Application
-from sqlqueue._execution.transactional import was_committed
+from sqlqueue._execution.transactions.transactional import was_committed
 from sqlqueue._model.deliveries.outcomes import DONE, Outcome, Status
 from sqlqueue._model.faults import use_attempt
 from sqlqueue._model.jobs.tasks import Task
@@ -20,8 +20,8 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import Host
 from sqlqueue._model.runs.held_job import CANCELLED, HeldJob, Progress
 from sqlqueue._model.text.failure import Failure, Reason
-from sqlqueue._worker.child_process import ChildProcess, describe_exit
-from sqlqueue._worker.stacks import handler_stacks
+from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.process.stacks import handler_stacks
 from sqlqueue.errors import JobTimeout
 
 from .exceptions import traceback_of

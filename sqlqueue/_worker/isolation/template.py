@@ -23,8 +23,8 @@ from pathlib import Path
 from sqlalchemy import Engine, QueuePool
 
 from sqlqueue._queue import Queue
-from sqlqueue._worker.channel import Channel
-from sqlqueue._worker.child_process import kill_on_hangup, open_lifeline
+from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.child_process import kill_on_hangup, open_lifeline
 
 from .forking import fork_and_run, serve_requests
 

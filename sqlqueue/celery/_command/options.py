@@ -10,7 +10,7 @@ from typing import Any
 import billiard
 from celery.utils.text import str_to_list
 
-from sqlqueue._execution.gevent_timeouts import threads_are_greenlets
+from sqlqueue._execution.time_limits.gevent_timeouts import threads_are_greenlets
 from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue
 from sqlqueue._worker.isolation.template import CAN_FORK

@@ -1,0 +1,3 @@
+"""
+Listing, retrying and forgetting failed jobs.
+"""

@@ -1,0 +1,283 @@
+"""
+`queue.failed`: the jobs that have failed permanently or were cancelled.
+"""
+
+from __future__ import annotations
+
+import builtins
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from typing import Any, TypedDict, Unpack
+
+import sqlalchemy as sa
+
+from sqlqueue._admin.cutoffs import failure_cutoff
+from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
+from sqlqueue._database import in_groups
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._lifecycle.retries import failed_since, forget_failed
+from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.logs import log
+from sqlqueue._model.text.failure import Reason
+from sqlqueue._model.text.wording import type_name
+from sqlqueue.errors import OptionError
+
+from .changed_retries import ChangedRetries, RetryChanges
+from .failed_queries import (
+    Conditions,
+    FailedGroup,
+    FailedJob,
+    cancelled_among,
+    count_failed,
+    get_failed,
+    group_failed,
+    list_failed,
+    select_failed,
+)
+from .retry_reports import RetryReport, retry_and_report, unserved_warnings
+from .stored_errors import describe_replay, find_stored_errors
+
+__all__ = ["FailedFilters", "FailedJobs"]
+
+Ids = int | Iterable[int]
+MIN_RATE = 1 / (366 * 86_400)  # far below it, time.sleep overflows
+
+
+class FailedFilters(TypedDict, total=False):
+    """
+    Filters for failed jobs. A job must match all that are given.
+    """
+
+    queue: str | None
+    name: str | None
+    reason: Reason | str | None
+    since: datetime | None
+    """It failed at this time or later. With a time zone."""
+    before: datetime | None
+    """It failed earlier."""
+    error: str | None
+    """A part of the error's class or message."""
+    error_class: str | None
+    """Exactly this class. An empty string for jobs without one."""
+    fair_by: str | None
+
+
+class FailedJobs:
+    """
+    Read, retry and forget failed jobs.
+
+    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and
+    `fair_by`. A job must match all that are given. The times are datetimes with a time zone. `error` is a part of the
+    error's class or message, and `error_class` the whole class. An `id` is the one that the push returned. Methods take
+    one or several. `retry` and `forget` leave the jobs that fail after the call has begun.
+    """
+
+    def __init__(
+        self,
+        database: QueueDatabase,
+        changed_retries: ChangedRetries,
+        warn: Callable[[str], None] | None = None,
+        *,
+        cutoff: datetime | None = None,
+        report: RetryReport | None = None,
+    ) -> None:
+        # A command that makes several calls gives them one cutoff and one report, whose counts it prints itself.
+        self._cutoff = cutoff
+        self._report = report
+        self._changed_retries = changed_retries
+        self._warn = warn or partial(log.warning, "%s")
+        self._database = database
+        self._tables = database.tables
+
+    def list(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedJob]:
+        """
+        List at most `limit` failed jobs, the newest first.
+        """
+        where = self._matching(filters)
+        check_integer(limit, "limit")
+        return reporting(self._database.read)(partial(list_failed, tables=self._tables, where=where, limit=limit))
+
+    def groups(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedGroup]:
+        """
+        Count the failed jobs by name, reason and error, the most frequent first, at most `limit` groups.
+        """
+        where = self._matching(filters)
+        check_integer(limit, "limit")
+        return reporting(self._database.read)(partial(group_failed, tables=self._tables, where=where, limit=limit))
+
+    def get(self, id: int) -> FailedJob | None:
+        """
+        One failed job with its traceback, or None.
+        """
+        known = _valid_ids(id)
+        if not known:
+            return None
+        return self._database.read(lambda connection: get_failed(connection, self._tables, known[0]), autocommit=True)
+
+    def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
+        """
+        Count the failed jobs, up to `limit`.
+        """
+        where = self._matching({"queue": queue, **filters} if queue is not None else filters)
+        if self._cutoff is not None:
+            where = [*where, ~failed_since(self._tables, self._cutoff)]
+        return reporting(self._database.read)(partial(count_failed, tables=self._tables, where=where, limit=limit))
+
+    def retry(
+        self,
+        *,
+        id: Ids | None = None,
+        all: bool = False,
+        rate: float | None = None,
+        skip_cancelled: bool = False,
+        from_step: str | None = None,
+        arguments: Mapping[str, Any] | None = None,
+        unset: Collection[str] = (),
+        to_queue: str | None = None,
+        **filters: Unpack[FailedFilters],
+    ) -> int:
+        """
+        Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
+
+        A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from
+        the push, or none if it had passed by then. It holds its unique key again only if no other job has taken it
+        meanwhile. Its stored steps stay, and unfinished ones get the attempts of `context.retrying` back.
+
+        A warning is logged if no live worker serves a job's queue, or if jobs are without their unique key.
+
+        Args:
+            rate: at most this many a second, for a service that has just recovered.
+            skip_cancelled: do not retry cancelled jobs, even if `id` names them.
+            from_step: forget this step of one job, all that began later, and its checkpoint. Their effects may repeat,
+                and no compensation is undone. A signal's timeout stays, and values that were taken return to the job.
+            arguments: new values for some arguments of one job, by name. They are checked and encrypted as at a push,
+                so this process needs the job's code. The job keeps its other arguments, its steps, chain and batch.
+            unset: the names of arguments to remove from one job.
+            to_queue: put the jobs on this queue instead of their own. Later links and callbacks keep their queues.
+
+        Raises:
+            OptionError: not exactly one of `id`, filters and `all`; or `from_step` is not a stored step of one job.
+            ArgumentError: the changed arguments do not fit the job. Like any refusal, this changes nothing.
+            UnknownJob: the arguments cannot be checked, because the job is not registered in this process.
+            StepError: `from_step` would forget a join whose children are unfinished.
+        """
+        if rate is not None and not (isinstance(rate, int | float) and rate > 0):
+            raise OptionError("rate must be a number above 0")
+        if rate is not None and rate < MIN_RATE:
+            raise OptionError("rate must allow at least one job a year")
+        changes = RetryChanges(
+            arguments={} if arguments is None else arguments, unset=unset, from_step=from_step, to_queue=to_queue
+        )
+        if from_step is not None or changes.changes_arguments:
+            given = [*id] if isinstance(id, Iterable) and not isinstance(id, str | bytes) else [id]
+            if id is None or len(given) != 1 or all or self._matching(filters):
+                option = "from_step" if from_step is not None else "arguments" if arguments else "unset"
+                raise OptionError(f"{option} is about one job: give exactly one id, and neither filters nor all=True")
+            return self._retry_changed(_valid_ids(given), changes, skip_cancelled=skip_cancelled)
+        retried = 0
+        report = self._report or RetryReport()
+        groups, cutoff = self._selected(id, all, filters)
+        if skip_cancelled:
+            groups = filter(None, map(self._without_cancelled, groups))
+        for group in groups:
+            for ids in [group] if rate is None else [[number] for number in group]:
+                if rate is not None and report.jobs:
+                    time.sleep(1 / rate)
+                if count := self._retry(ids, cutoff, to_queue, report):
+                    some = "" if count == len(ids) else f"{count} of "
+                    moved = "" if to_queue is None else f" on the queue {to_queue}"
+                    log.info("manual retry of failed jobs%s: %s%s", moved, some, ", ".join(map(str, ids)))
+                    retried += count
+        if self._report is None:
+            for warning in report.describe_counts():
+                self._warn(warning)
+        return retried
+
+    def forget(self, *, id: Ids | None = None, all: bool = False, **filters: Unpack[FailedFilters]) -> int:
+        """
+        Delete failed jobs. Returns how many.
+
+        Raises:
+            OptionError: not exactly one of `id`, filters and `all`; or `error` is empty.
+        """
+        if filters.get("error") == "":  # such as an unset shell variable
+            raise OptionError(
+                "error is empty and would match nearly every failed job: give a string, or ask for all of them"
+            )
+        groups, cutoff = self._selected(id, all, filters)
+        forget = partial(forget_failed, tables=self._tables, cutoff=cutoff)
+        return sum(self._database.write(partial(forget, ids=ids)) for ids in groups)
+
+    def _retry(self, ids: Sequence[int], cutoff: datetime, to_queue: str | None, report: RetryReport) -> int:
+        def write(connection: sa.Connection) -> tuple[dict[int, str], RetryReport]:
+            replayed = find_stored_errors(connection, self._tables, [self._tables.failed.c.id.in_(ids)])
+            return replayed, retry_and_report(connection, self._tables, ids, cutoff=cutoff, to_queue=to_queue)
+
+        replayed, retried = self._database.write(write)
+        if replayed and retried.jobs:
+            self._warn(describe_replay(replayed, self._database.shard))
+        for warning in unserved_warnings(retried.unserved - report.unserved):  # now, while a slow retry can be stopped
+            self._warn(warning)
+        report.add(retried)
+        return retried.jobs
+
+    def _retry_changed(self, ids: Sequence[int], changes: RetryChanges, *, skip_cancelled: bool) -> int:
+        if not ids or (skip_cancelled and not self._without_cancelled(ids)):
+            return 0
+        (id,) = ids
+        if (retried := self._changed_retries.retry(id, changes)) is None:
+            return 0
+        plan, report = retried
+        log.info("manual retry of failed job %d %s", id, changes.describe())
+        for warning in report.warnings():
+            self._warn(warning)
+        if plan.warning is not None:
+            self._warn(plan.warning)
+        if plan.rewind is not None and plan.rewind.has_checkpoint:
+            log.warning("job %d starts without its checkpoint, so its work outside steps repeats", id)
+        return 1
+
+    def _matching(self, filters: FailedFilters) -> Conditions:
+        known = FailedFilters.__annotations__
+        if unknown := filters.keys() - known:
+            raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(known)}")
+        wanted = JobFilter(**filters)
+        wanted.check_tables(self._database.read, self._tables)
+        return wanted.conditions(self._tables, self._tables.failed)
+
+    def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> tuple[Iterator[Sequence[int]], datetime]:
+        """
+        The selected ids in groups, and the cutoff. The ids ascend, so that concurrent calls do not deadlock.
+        """
+        where = self._matching(filters)
+        if [id is not None, bool(where), all].count(True) != 1:
+            raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
+        ids = None if id is None else _valid_ids(id)
+        cutoff = self._cutoff or failure_cutoff(self._database)
+        if ids is not None:
+            return in_groups(ids), cutoff
+        return self._by_filter([*where, ~failed_since(self._tables, cutoff)]), cutoff
+
+    def _without_cancelled(self, ids: Sequence[int]) -> Sequence[int]:
+        cancelled = self._database.read(partial(cancelled_among, tables=self._tables, ids=ids))
+        return [id for id in ids if id not in cancelled]
+
+    def _by_filter(self, where: Conditions) -> Iterator[Sequence[int]]:
+        above = 0
+        while group := self._database.read(partial(select_failed, tables=self._tables, where=where, above=above)):
+            yield group
+            above = group[-1]
+
+
+def _valid_ids(id: Any) -> Sequence[int]:
+    """
+    The ids in ascending order, without those that no job can have.
+    """
+    ids = set(id) if isinstance(id, Iterable) and not isinstance(id, str | bytes) else {id}
+    for number in ids:
+        if type(number) is not int:
+            raise OptionError(f"id must be an integer or several, got {type_name(number)}")
+    return sorted(number for number in ids if 0 < number <= MAX_ID)

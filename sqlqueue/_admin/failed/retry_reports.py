@@ -1,0 +1,93 @@
+"""
+What an operator should know about the jobs that a retry has put back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+
+import sqlalchemy as sa
+
+from sqlqueue._admin.fleet.workers import describe_unserved, unserved_queues
+from sqlqueue._admin.jobs.job_filter import JobFilter
+from sqlqueue._database.connections.reporting import reporting
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._lifecycle.retries import retry_failed
+from sqlqueue._model.text.failure import Reason
+
+from .failed_queries import queues_of_failed
+
+__all__ = ["RetryReport", "preview_unserved", "retry_and_report", "unserved_warnings"]
+
+
+@dataclass(slots=True)
+class RetryReport:
+    """
+    The totals of one retry, which may take many transactions. See `Retried` for the counts.
+    """
+
+    jobs: int = 0
+    without_key: int = 0
+    moved_in_workflows: int = 0
+    unserved: set[str] = field(default_factory=set)
+    """Those of their queues that had no live worker."""
+
+    def add(self, other: RetryReport) -> None:
+        self.jobs += other.jobs
+        self.without_key += other.without_key
+        self.moved_in_workflows += other.moved_in_workflows
+        self.unserved |= other.unserved
+
+    def describe_counts(self) -> Iterator[str]:
+        if count := self.without_key:
+            subject = "1 retried job is without its" if count == 1 else f"{count:,} retried jobs are without their"
+            yield f"{subject} unique key, which another job holds: the copies may run at the same time"
+        if count := self.moved_in_workflows:
+            subject = "1 moved job is" if count == 1 else f"{count:,} moved jobs are"
+            yield f"{subject} part of a chain or batch, whose later links and callbacks keep their queues"
+
+    def warnings(self) -> list[str]:
+        return [*unserved_warnings(self.unserved), *self.describe_counts()]
+
+    def notes(self) -> list[str]:
+        """
+        The warnings for the dashboard, which name no option of a command.
+        """
+        return [*self.describe_counts(), *map(describe_unserved, sorted(self.unserved))]
+
+
+def retry_and_report(
+    connection: sa.Connection, tables: Tables, ids: Sequence[int], *, cutoff: datetime | None, to_queue: str | None
+) -> RetryReport:
+    """
+    `retry_failed` with its report. That is read before the commit, so that its errors cannot hide a success.
+    """
+    retried = retry_failed(connection, tables, ids, cutoff, to_queue)
+    unserved = unserved_queues(connection, tables, retried.queues)
+    return RetryReport(retried.jobs, retried.without_key, retried.moved_in_workflows, unserved)
+
+
+def preview_unserved(
+    database: QueueDatabase, wanted: JobFilter, *, skip_cancelled: bool, to_queue: str | None
+) -> set[str]:
+    """
+    The queues without a live worker that a retry of these jobs would use.
+    """
+    tables = database.tables
+    where = wanted.conditions(tables, tables.failed)
+    if skip_cancelled:
+        where.append(tables.failed.c.reason != Reason.CANCELLED.value)
+
+    def read(connection: sa.Connection) -> set[str]:
+        queues = {to_queue or own for own in queues_of_failed(connection, tables, where)}
+        return unserved_queues(connection, tables, queues)
+
+    return reporting(database.read)(read)
+
+
+def unserved_warnings(queues: Collection[str]) -> list[str]:
+    advice = "start one, or use --to-queue NAME for jobs that are still failed"
+    return [f"{describe_unserved(queue)}: {advice}" for queue in sorted(queues)]

@@ -1,0 +1,3 @@
+"""
+The workers that are registered in the database.
+"""

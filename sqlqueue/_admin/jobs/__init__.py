@@ -1,0 +1,3 @@
+"""
+Finding, counting and describing jobs, whichever table they are in.
+"""

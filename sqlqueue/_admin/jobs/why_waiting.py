@@ -1,0 +1,70 @@
+"""
+Why a queued job is not running.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import sqlalchemy as sa
+
+from sqlqueue._admin.fleet.workers import describe_unserved, unserved_queues
+from sqlqueue._database.controls import list_controls, paused_queues
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.states import Reservation
+from sqlqueue._features.waiting.gates import find_blockers
+from sqlqueue._features.workflows.nesting import stopped_batches
+from sqlqueue._model.arguments.serialization import HIDDEN
+
+from .display import describe_wait
+from .records import JobRecord
+from .states import QUEUED
+
+__all__ = ["explain"]
+
+MAX_WAITS = 3
+
+
+def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: JobRecord) -> JobRecord:
+    """
+    Fill in `why_waiting` and `blocked_by`.
+    """
+    if job.state not in QUEUED or job.state == "running":
+        return job
+    reasons = []
+    if job.queue in paused_queues(list_controls(connection, tables)):
+        reasons.append(f"the queue {job.queue} is paused")
+    if unserved_queues(connection, tables, [job.queue]):
+        reasons.append(describe_unserved(job.queue))
+    stops = stopped_batches(connection, tables, [job.batch]) if isinstance(job.batch, int) else {}
+    if job.batch in stops and stops[job.batch].skips_row(row["attempts"], row["last_error"], row["headers"]):
+        reasons.append(f"batch {job.batch} was cancelled or has stopped, so the job will be skipped")
+    # A key may hold the value of any argument.
+    shows_keys = job.arguments is not None and HIDDEN not in job.arguments.values()
+    blockers = find_blockers(connection, tables, row, is_parked=job.state == "blocked", shows_keys=shows_keys)
+    reasons += [blocker.reason for blocker in blockers]
+    if (own := _own_reason(row, job, is_blocked=bool(blockers))) is not None:
+        reasons.append(own)
+    blocked_by = next((blocker.job for blocker in blockers if blocker.job), None)
+    if not reasons:
+        reasons.append("it is due, and waits for a worker to have a free slot")
+    return replace(job, why_waiting=tuple(reasons), blocked_by=blocked_by)
+
+
+def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str | None:
+    reservation = Reservation.of(row)
+    if job.state == "pending":
+        if reservation.lease_end is None:
+            return None
+        return f"its worker {job.worker} stopped renewing the lease, so it will be claimed again"
+    kind, _, what = str(reservation.holder).partition(":")
+    if job.available_at is None:
+        return None if is_blocked else "it is parked, and waits for another job to end"
+    until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"
+    if kind == "wait":
+        waits = [describe_wait(step) for step in job.waits]
+        more = f", and has {len(waits) - MAX_WAITS:,} more waits" if len(waits) > MAX_WAITS else ""
+        return f"it {', and '.join(waits[-MAX_WAITS:])}{more}" if waits else f"a {what} holds it back until {until}"
+    if job.state == "retrying":
+        return f"it backs off until {until} after attempt {job.attempts}"
+    return f"it is delayed until {until}"

@@ -1,0 +1,3 @@
+"""
+Work on whole tables: pruning, re-encrypting and copying.
+"""

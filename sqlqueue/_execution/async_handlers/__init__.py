@@ -1,0 +1,3 @@
+"""
+The event loop of async handlers, and the bridges between plain and async code.
+"""

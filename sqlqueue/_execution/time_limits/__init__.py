@@ -1,0 +1,3 @@
+"""
+Interrupting handlers that run too long.
+"""

@@ -1,0 +1,3 @@
+"""
+The sessions and transactions of transactional handlers.
+"""

@@ -1,0 +1,393 @@
+"""
+Transactional handlers: the handler's writes and the completion of its job are one transaction.
+
+For async handlers the same code runs through `greenlet_spawn`, on the synchronous session inside theirs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TypeAlias, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue._database import database_of, failover_during, is_temporary
+from sqlqueue._database.connections.addresses import Likeness
+from sqlqueue._database.connections.sessions import producer_connection
+from sqlqueue._database.dialects.orphans import mark, unmark
+from sqlqueue._database.errors import is_lock_timeout, is_serialization_failure
+from sqlqueue._database.heartbeats import overdue_workers
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
+from sqlqueue._database.shards import has_row, leads_elsewhere
+from sqlqueue._driver.own_row import lock_deliveries, lock_delivery
+from sqlqueue._driver.states import was_claimed_with
+from sqlqueue._execution.async_handlers.greenlets import await_only, can_await
+from sqlqueue._lifecycle.in_handler import needs_lock
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.outcomes import NotStarted
+from sqlqueue._model.logs import log
+from sqlqueue._model.runs.collaborators import BlockingCaller
+from sqlqueue._model.runs.handler_run import HandlerRun, Store
+from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.text.failure import chain
+from sqlqueue.errors import NotTransactional, StaleDelivery
+
+from .early_commits import refusing_commits
+from .handler_sessions import HandlerSession, SessionType, open_within_share
+
+__all__ = ["Complete", "InSession", "Work", "run_in_session", "run_step_in_session", "was_committed"]
+
+T = TypeVar("T")
+
+Work: TypeAlias = Callable[[HandlerSession], object]
+Complete: TypeAlias = Callable[[sa.Connection], object]
+"""Completes the job on the connection of its handler, or raises StaleDelivery."""
+Open: TypeAlias = Callable[[QueueDatabase, SessionType], HandlerSession]
+InSession: TypeAlias = Callable[[QueueDatabase, HandlerRun, SessionType, Work, Complete], object]
+"""
+Runs a transactional handler: `run_in_session`, or another function in its place.
+"""
+
+YIELD_EVERY = 0.5
+YIELD_SECONDS = 0.11  # SQLite retries a busy lock every 0.1 s
+ENDED_BY_HANDLER = "sqlqueue_ended_by_handler"
+"""An attribute of a handler's session: whether the handler has committed or rolled back by itself."""
+
+
+def run_in_session(
+    database: QueueDatabase,
+    run: HandlerRun,
+    kind: SessionType,
+    work: Work,
+    complete: Complete,
+    *,
+    open_session: Open = open_within_share,
+) -> object:
+    """
+    Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises
+    when it is rolled back.
+
+    Args:
+        kind: what `work` takes: a Connection, or a session. It is of this class if the queue has no session_factory.
+
+    Raises:
+        NotStarted: `work` did not run, or it is not known whether a chunk's transaction was committed.
+        StaleDelivery: the job was not ours any more when it was to be completed.
+    """
+    opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
+    transaction = _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)
+    run.held.has_lock = transaction.has_lock
+    opened.commit_page = transaction.commit_page
+    try:
+        if run.held.lost and not is_locked:
+            raise NotStarted("its lease ended before its transaction began")
+        if run.held.delivery.expires_within(0):
+            raise NotStarted("its deadline passed before its transaction began")
+        if run.held.is_withdrawn:
+            raise NotStarted("its queue was paused or its batch stopped before its transaction began")
+        if is_locked and run.members:
+            lock_deliveries(connection, database.tables, [member.delivery for member in run.members[1:]])
+        if run.connected is not None:
+            run.connected.set()
+        result = work(opened)
+        complete(transaction.flush())
+        # This stays true after the COMMIT, so that a renewal that finds no row does not mark the job as lost.
+        run.held.has_lock = lambda: True
+        run.held.is_committing = True
+        run.host.report_state()
+        transaction.commit()
+    except BaseException as error:
+        opened.close()
+        is_committed = run.held.is_committing and was_committed(run.host.store, run.held, run.blocking_calls)
+        if is_committed is None and len(run.members) > 1:  # its halves must not run, as they may be done
+            raise NotStarted("its COMMIT got no answer") from error
+        if not is_committed:
+            _note_cause(run, error, transaction.on_server)
+            raise
+    else:
+        opened.close()
+    return result
+
+
+def run_step_in_session(
+    database: QueueDatabase,
+    run: HandlerRun,
+    kind: SessionType,
+    work: Callable[[HandlerSession], T],
+    record: Callable[[sa.Connection, T], object],
+) -> T:
+    """
+    Run `work` and `record` its result in one transaction. Unlike a handler's transaction, it begins and ends while the
+    timeout may interrupt the thread.
+    """
+    # Filled inside the shield, so that no interruption leaks the session.
+    begun: list[tuple[HandlerSession, _Transaction]] = []
+
+    def begin() -> None:
+        open_session = run.host.open_session or open_within_share
+        opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
+        begun.append((opened, _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)))
+
+    def commit(connection: sa.Connection) -> None:
+        dialect = database_of(connection.dialect)
+        with dialect.writing(connection), dialect.avoiding_scans(connection):
+            record(connection, result)
+        transaction.commit()
+
+    try:
+        run.shielded(begin)()
+        ((opened, transaction),) = begun
+        run.held.has_lock = transaction.has_lock
+        with refusing_commits(opened.sync, None if run.host.test_connection is not None else transaction.flush()):
+            result = work(opened)
+        run.shielded(commit)(transaction.flush())
+        return result
+    except BaseException as error:
+        for opened, transaction in begun:
+            # An interrupted thread may be in the middle of an exchange with the database.
+            if run.timed_out and not can_await() and run.host.test_connection is None:
+                with contextlib.suppress(Exception):
+                    opened.sync.invalidate()
+            opened.close()
+            _note_cause(run, error, transaction.on_server)
+        raise
+    finally:
+        run.held.has_lock = lambda: False
+        for opened, _ in begun:
+            run.shielded(opened.close)()
+
+
+class _Transaction:
+    """
+    The transaction of a handler, and after each checkpoint the next one.
+    """
+
+    def __init__(
+        self,
+        tables: Tables,
+        run: HandlerRun,
+        session: Session | sa.Connection,
+        connection: sa.Connection,
+        *,
+        is_locked: bool,
+    ) -> None:
+        self._tables = tables
+        self._held = run.held
+        self._session = session
+        self._is_locked = is_locked
+        self._is_marked = run.host.is_child
+        self._is_borrowed = connection is run.host.test_connection
+        self._is_between_pages = False
+        self._yield_at = time.monotonic() + YIELD_EVERY
+        self._adopt(connection)
+
+    def has_lock(self) -> bool:
+        return self._is_locked and (self._is_between_pages or self._session.get_transaction() is self._transaction)
+
+    def flush(self) -> sa.Connection:
+        """
+        Send the handler's pending writes. Returns the connection that they are on.
+        """
+        session = self._session
+        if isinstance(session, Session):
+            session.flush()
+        if session.get_transaction() is not self._transaction:
+            if isinstance(session, Session) and not session.in_transaction() and not vars(session)[ENDED_BY_HANDLER]:
+                raise RuntimeError(
+                    "the handler has closed its session, which has undone its work: the worker commits and closes it"
+                )
+            self._connection = _connection_of(session, self._tables)
+        return self._connection
+
+    def commit(self) -> None:
+        try:
+            self._session.commit()
+        except BaseException:
+            # A failed COMMIT may leave the transaction open, as SQLite's does when the database is busy.
+            if not self._is_borrowed:
+                with contextlib.suppress(Exception):
+                    self._connection.invalidate()
+            raise
+
+    def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
+        is_same = self._session.get_transaction() is self._transaction
+        has_new_savepoint = is_same and self._connection.get_nested_transaction() is not self._savepoint
+        if self._session.in_nested_transaction() or has_new_savepoint:
+            raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
+        connection = self.flush()
+        with database_of(connection.dialect).avoiding_scans(connection):
+            operation(connection, self._tables)
+        if self._is_marked:
+            unmark(connection)  # the next page may get another connection
+        self._is_between_pages = True  # the checkpoint has extended the lease
+        try:
+            self.commit()
+            self._let_others_write()
+            self._begin_again()
+        finally:
+            self._is_between_pages = False
+
+    def _let_others_write(self) -> None:
+        """
+        SQLite has no queue for its write lock. Others poll for it, and would never hit the instant between two pages.
+        """
+        if not database_of(self._connection.dialect).locks_rows and time.monotonic() >= self._yield_at:
+            if can_await():
+                await_only(asyncio.sleep(YIELD_SECONDS))
+            else:
+                time.sleep(YIELD_SECONDS)
+            self._yield_at = time.monotonic() + YIELD_EVERY
+
+    def _begin_again(self) -> None:
+        try:
+            connection = _connection_of(self._session, self._tables)
+            self._adopt(connection)
+            database_of(connection.dialect).guard(connection)
+            if self._is_marked:
+                mark(connection, self._held.lease)
+            ctid = self._held.delivery.ctid
+            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, ctid):
+                raise StaleDelivery("continue", self._held.delivery.id)
+        except Exception as error:
+            if is_temporary(error):
+                raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+            raise
+
+    def _adopt(self, connection: sa.Connection) -> None:
+        self._connection = connection
+        self.on_server = connection.get_transaction()
+        self._savepoint = connection.get_nested_transaction()  # in a test's transaction
+        self._transaction: object = self._session.get_transaction()
+        if isinstance(self._session, Session):
+            vars(self._session)[ENDED_BY_HANDLER] = False
+
+
+def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transaction | None) -> None:
+    """
+    Record why a transaction was rolled back, if the handler is not to blame.
+    """
+    is_conflict = any(is_serialization_failure(link) for link in chain(error))
+    if failover_during(transaction):
+        run.fault = Fault.FAILOVER
+    else:
+        run.fault = Fault.CONFLICT if is_conflict else None
+    if run.fault is None and any(map(is_lock_timeout, chain(error))) and _may_follow_lost_run(run):
+        run.fault = Fault.LOST_RUN
+    # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in
+    # another database.
+    if is_conflict or (isinstance(error, StaleDelivery) and len(run.members) <= 1):
+        for job in run.members or [run.held]:
+            job.learn(needs_lock=True)
+
+
+def _may_follow_lost_run(run: HandlerRun) -> bool:
+    """
+    Whether the transaction of a vanished worker may still hold locks. It is ended only some time after its lease.
+    """
+    if any(job.delivery.reclaimed_from is not None for job in run.members or [run.held]):
+        return True
+    with contextlib.suppress(Exception):
+        if run.host.store is not None:
+            ask = partial(run.host.store.read, overdue_workers)
+            return bool(await_only(run.in_thread(ask)) if run.is_async else ask())
+    return False
+
+
+@sa.event.listens_for(Session, "after_commit")
+@sa.event.listens_for(Session, "after_rollback")
+def _note_end(session: Session) -> None:
+    if ENDED_BY_HANDLER in vars(session) and not session.in_nested_transaction():
+        vars(session)[ENDED_BY_HANDLER] = True
+
+
+def was_committed(store: Store | None, held: HeldJob, blocking_calls: BlockingCaller | None = None) -> bool | None:
+    """
+    Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
+
+    While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is None. Then
+    the error is settled like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing
+    if it was.
+    """
+    if store is None:
+        return False
+    with contextlib.suppress(Exception):
+        ask = partial(store.write, lambda connection, tables: lock_delivery(connection, tables, *held.lease))
+        is_ours = ask() if blocking_calls is None else await_only(blocking_calls.run(ask))
+        return not is_ours and held.lease_left > 0
+    return None
+
+
+def _begin(
+    open_session: Callable[[], HandlerSession], database: QueueDatabase, run: HandlerRun
+) -> tuple[HandlerSession, sa.Connection, bool]:
+    """
+    Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is
+    locked.
+
+    A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
+    """
+    opened: HandlerSession | None = None
+    tables = database.tables
+    delivery = run.delivery
+    host = run.host
+    connection: sa.Connection | None = None
+    is_on_own_connection = host.store is not None and host.test_connection is None
+    try:
+        opened = open_session()
+        connection = _connection_of(opened.sync, tables)
+        may_lead_elsewhere = is_on_own_connection and database.session_factory is not None
+        if may_lead_elsewhere and database.likeness(connection) < Likeness.CHECKED:
+            _check_destination(connection, database, run)
+            opened.sync.rollback()  # or that read would have fixed the handler's snapshot
+            connection = _connection_of(opened.sync, tables)
+        database_of(connection.dialect).guard(connection)
+        if host.is_child:
+            mark(connection, (delivery.id, delivery.token))
+        # Without a store the job has no row.
+        is_locked = host.store is not None and (run.held.findings.needs_lock or needs_lock(connection))
+        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token, delivery.ctid):
+            raise NotTransactional(
+                f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
+                "it is in another database than the queue, or its lease has ended"
+            )
+        return opened, connection, is_locked
+    except BaseException as error:
+        if opened is not None:
+            opened.close()
+        # A session that cannot be transactional is a configuration error, so the job keeps its attempts.
+        if connection is None and is_on_own_connection and isinstance(error, NotTransactional):
+            log.error("%s", str(error))  # the job's log line would cut off the remedy
+            raise NotStarted("its session cannot be transactional") from error
+        if is_temporary(error):
+            raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+        raise
+
+
+def _check_destination(connection: sa.Connection, database: QueueDatabase, run: HandlerRun) -> None:
+    """
+    Check that a new engine of `session_factory` points to the queue's database, by looking for the job there. The URL
+    is no proof: it may be a pooler's, or be used with other connect_args.
+
+    Raises:
+        NotStarted: the job is not there.
+    """
+    jobs = database.tables.jobs
+    own_row = sa.select(jobs.c.id).where(jobs.c.id == run.delivery.id, was_claimed_with(jobs, run.delivery.token))
+    if not has_row(connection, own_row):
+        raise NotStarted(f"{leads_elsewhere(database, connection)}, or the job's lease has ended")
+    database.recognize(connection)
+
+
+def _connection_of(session: Session | sa.Connection, tables: Tables) -> sa.Connection:
+    if not session.in_transaction():
+        session.begin()  # not every session begins by itself
+    try:
+        return producer_connection(session, tables, "A transactional handler")
+    except NotTransactional as error:
+        raise NotTransactional(f"the handler's session is not transactional: {error}") from None

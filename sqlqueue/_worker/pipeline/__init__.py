@@ -1,0 +1,3 @@
+"""
+The way of a job through a worker: `claimer.py`, `intake.py`, `slots.py`, `settler.py`, `outcome_reporter.py`.
+"""

@@ -1,0 +1,3 @@
+"""
+The worker's process and its children: signals, memory, the import path, and messages between processes.
+"""

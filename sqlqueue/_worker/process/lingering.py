@@ -1,0 +1,52 @@
+"""
+Ends a worker's process although jobs have left threads that Python would wait for.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+import time
+from collections.abc import Iterator
+
+from sqlqueue._model.logs import log
+from sqlqueue._model.telemetry.tracing import flush_before_exit
+from sqlqueue._worker.policy.shutdown import GRACE
+
+__all__ = ["exiting_in_time"]
+
+
+@contextlib.contextmanager
+def exiting_in_time() -> Iterator[None]:
+    """
+    Wrap the main function of a process in this. Threads that are not daemons get `GRACE` seconds after it.
+    """
+    code = 1
+    try:
+        yield
+        code = 0
+    except SystemExit as exit:
+        code = exit.code if isinstance(exit.code, int) else int(exit.code is not None)
+        raise
+    finally:
+        # In a thread, so that Python can shut down as usual: only then do the idle threads of an executor end.
+        if _lingering():
+            threading.Thread(target=_exit_later, args=(code,), name="sqlqueue-exit", daemon=True).start()
+
+
+def _lingering() -> list[str]:
+    main = threading.main_thread()
+    return [thread.name for thread in threading.enumerate() if not thread.daemon and thread is not main]
+
+
+def _exit_later(code: int) -> None:
+    time.sleep(GRACE)
+    if names := _lingering():
+        try:
+            log.warning("exiting without waiting for these threads: %s", ", ".join(names))
+            flush_before_exit()
+            sys.stdout.flush()
+        finally:
+            os._exit(code)

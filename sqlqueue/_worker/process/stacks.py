@@ -1,0 +1,56 @@
+"""
+Finds the handlers in the stacks that faulthandler prints for another process.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import takewhile
+from typing import NamedTuple
+
+from sqlqueue._execution import handler_call, runner
+from sqlqueue._execution.time_limits import timeouts
+
+__all__ = ["Frame", "handler_stacks", "summarize"]
+
+FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
+RUNNERS = (runner.__file__, handler_call.__file__)
+CALLERS = (*RUNNERS, timeouts.__file__)
+MAX_FRAMES = 12
+
+
+class Frame(NamedTuple):
+    file: str
+    line: int
+    function: str
+    module: str | None = None
+
+
+def handler_stacks(dump: str, *, or_all_threads: bool = True) -> list[list[Frame]]:
+    """
+    The frames of each running handler, the innermost first.
+
+    Args:
+        or_all_threads: if the dump has no handler, return the frames of every thread.
+    """
+    threads = [
+        [Frame(file, int(line), function) for file, line, function in FRAME.findall(part)]
+        for part in dump.split("\n\n")
+    ]
+    handlers = [
+        list(takewhile(lambda frame: frame.file not in CALLERS, frames))
+        for frames in threads
+        if any(frame.file in RUNNERS for frame in frames)
+    ]
+    return list(filter(None, handlers)) or list(filter(None, threads if or_all_threads else ()))
+
+
+def summarize(dump: str) -> str:
+    """
+    The result of `handler_stacks` in one line, for the log.
+    """
+    stacks = (
+        " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames[:MAX_FRAMES])
+        for frames in handler_stacks(dump)
+    )
+    return "; and at ".join(dict.fromkeys(stacks)) or "an unknown location"

@@ -1,0 +1,111 @@
+"""
+Periodic work: statistics, repairs, and the cleaning of tables.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+
+from sqlqueue._admin.fleet.workers import HEARTBEAT_SECONDS
+from sqlqueue._admin.storage.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
+from sqlqueue._admin.storage.step_sweeps import StepSweeps
+from sqlqueue._database.controls import delete_old_controls
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._features.finished.statistics import write_tallies
+from sqlqueue._features.unique.freeing import LONGEST_AGO
+from sqlqueue._features.waiting.holds import delete_expired_holds
+from sqlqueue._features.workflows.batches import delete_old_batches
+from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._schedules.declared_rows import delete_old_schedules
+from sqlqueue._worker.idle.pulse import Pulse
+from sqlqueue._worker.pipeline.in_flight import InFlight
+
+from .periodic import Task
+from .repairer import REPAIR_EVERY, Repairer
+from .vanished_workers import VanishedWorkers
+
+__all__ = ["Maintenance"]
+
+# Seconds between two runs of a task.
+PRUNE_EVERY = 10.0
+CLEAN_EVERY = 60.0
+STEP_PAUSE = 0.02  # between two steps of a task, so that others can take SQLite's write lock
+
+
+@dataclass(eq=False)
+class Maintenance:
+    """
+    The tasks that keep the tables small and correct.
+    """
+
+    _database: QueueDatabase
+    _in_flight: InFlight
+    _pulse: Pulse
+    _clock: Callable[[], float]
+    _grace: Grace
+    _expired_since: datetime = LONGEST_AGO
+
+    def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
+        database = self._database
+        sweeps = [
+            Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
+            Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds, self._grace)),
+            Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
+            Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
+            Task("old steps and signals", CLEAN_EVERY, _in_steps(StepSweeps(database).run)),
+            Task("old batches", CLEAN_EVERY, partial(self._write, delete_old_batches)),
+            Task("old controls", CLEAN_EVERY, partial(self._write, delete_old_controls)),
+            Task("old schedules", CLEAN_EVERY, partial(self._write, delete_old_schedules)),
+        ]
+        if keep_failed is not None:
+            sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
+        return [
+            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
+            Task("repair", REPAIR_EVERY, repairer.run),
+            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
+            *(sweep._replace(run=_SharedSweep(sweep, self._pulse, self._clock).run) for sweep in sweeps),
+        ]
+
+    def write_history(self) -> None:
+        if recent := self._in_flight.take_recent():
+            try:
+                self._write(write_tallies, recent)
+            except Exception:
+                self._in_flight.return_recent(recent)
+                raise
+
+    def _delete_expired_keys(self) -> bool:
+        has_more, self._expired_since = prune_keys(self._database, self._expired_since)
+        return has_more
+
+    def _write(self, operation: Callable[..., None], *arguments: object) -> None:
+        database = self._database
+        database.write(lambda connection: operation(connection, database.tables, *arguments))
+
+
+class _SharedSweep:
+    """
+    Runs a task only in this worker's turn, so that all idle workers together run it as often as one.
+    """
+
+    def __init__(self, task: Task, pulse: Pulse, clock: Callable[[], float]) -> None:
+        self._task = task
+        self._pulse = pulse
+        self._clock = clock
+        self._asked_at = clock()
+        self._pause: float | None = None
+        """Not None while the sweep has more steps to go."""
+
+    def run(self) -> float | None:
+        since = self._asked_at
+        self._asked_at = self._clock()
+        if self._pause is not None or self._pulse.has_had_turn(since, self._asked_at, self._task.every):
+            self._pause = self._task.run()
+        return self._pause
+
+
+def _in_steps(prune: Callable[[], bool]) -> Callable[[], float | None]:
+    return lambda: STEP_PAUSE if prune() else None
