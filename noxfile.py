@@ -37,7 +37,7 @@ SMOKE = [
     "tests/consumer/test_claim.py",
     "tests/worker/test_worker.py",
     "tests/migrations",
-    "tests/jobs/test_encryption.py",
+    "tests/model/arguments/test_encryption.py",
     "tests/tasks",
     "tests/processes/test_celery_pool.py",
     "tests/processes/test_celery_command.py",
@@ -50,7 +50,7 @@ RELAY_SMOKE = (
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not release_only and not compatibility"
 HARNESS = ("python", "-m", "tests.chaos.harness")
-MEMORY_TESTS = "tests/worker/test_memory.py"
+MEMORY_TESTS = "tests/worker/process/test_memory.py"
 GALERA_TESTS = "tests/chaos/test_galera.py"
 
 # A release runs in parts of at most 30 minutes on two slow cores.
@@ -94,7 +94,7 @@ def only_on(*databases: str) -> dict[str, str]:
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The core and the four defining uses, on SQLite. With `-- tests/steps`, the fast tests of that folder."""
+    """The core and the four defining uses, on SQLite. With `-- tests/features/steps`, the fast tests of that folder."""
     install(session, "test")
     marks = f"not integration and {REGULAR}" if has_paths(session) else "core"
     # The plugin of Hypothesis would parse all our modules in each process, though its tests are deselected.

@@ -2,8 +2,8 @@
 Leases the jobs that follow a successor at its gate, so that they all run under its turn or slot.
 
 The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So the members but the
-last are settled as if they had no key, and a dead worker's series ends with its leases. `_worker/pipeline/series.py` runs the
-members.
+last are settled as if they had no key, and a dead worker's series ends with its leases. `_worker/pipeline/series.py`
+runs the members.
 """
 
 from __future__ import annotations

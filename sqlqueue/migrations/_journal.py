@@ -1,5 +1,5 @@
 """
-How the journal of `_features/waiting/journal.py` is stored, and how to empty it for a database or a release that cannot read it.
+How the journal of order keys and limits is stored, and how to empty it for a database or a release that cannot read it.
 """
 
 from __future__ import annotations

@@ -206,7 +206,7 @@ SERIAL_DELAYED = 10  # the first jobs. They are claimed while a series runs, and
 LONGEST_SERIAL_DELAY = 12.0
 SERIAL_EVERY = 5  # transactions of a producer, on average
 MOST_SERIAL_WAITING = 90
-PATIENCE = {"policy.settling.HANDOVER_SECONDS": 10.0, "policy.series.MAX_WAIT": 10.0, "series.MAX_WAIT": LEASE * 1.5}
+PATIENCE = {"policy.settling.HANDOVER_SECONDS": 10.0, "policy.series.MAX_WAIT": 10.0, "pipeline.series.MAX_WAIT": LEASE * 1.5}
 """Most serial workers have these, so that series form on a busy machine too. Neither order nor limits may depend on them."""
 
 

@@ -67,7 +67,7 @@ def private_overrides(kind):
 
 @pytest.fixture(scope="module")
 def outside():
-    return {path: tree for path, tree in modules().items() if path.parent != PACKAGE / "_patches"}
+    return {path: tree for path, tree in modules().items() if path.parent != PACKAGE / "_database/patches"}
 
 
 @pytest.mark.integration

@@ -10,7 +10,7 @@ from functools import cache
 
 DATABASE = re.compile(r"\b(sqlite|postgresql|mysql|mariadb)\b")
 
-CORE = ("acceptance/test_defining_uses.py", "jobs/*", "producer/*", "consumer/*", "worker/*", "execution/*", "lifecycle/*")
+CORE = ("acceptance/test_defining_uses.py", "model/*", "producer/*", "consumer/*", "worker/*", "execution/*", "lifecycle/*")
 """The way of a job from its push to its end."""
 
 ON_EVERY_SERVER = (
@@ -18,10 +18,10 @@ ON_EVERY_SERVER = (
     "consumer/test_settle*",
     "*/test_conflicts.py",
     "*_cursor.py",
-    "worker/test_worker_leases.py",
+    "worker/pipeline/test_worker_leases.py",
     "acceptance/test_workers.py",
-    "model/test_simulation.py",
-    "model/test_permits.py",
+    "simulation/test_simulation.py",
+    "simulation/test_permits.py",
     "producer/test_push_transactions.py",
     "database/test_dialects.py",
     "database/test_tables.py",

@@ -32,6 +32,6 @@ def private_names_of_others(trees: dict[Path, ast.Module]) -> set[str]:
                     used.add(name)
                 case ast.Call(func=ast.Name(id="getattr" | "hasattr"), args=[_, ast.Constant(value=str(name)), *_]):
                     used.add(name)
-                case ast.ImportFrom(level=0, names=names):
+                case ast.ImportFrom(level=0, module=str(module), names=names) if not module.startswith("sqlqueue"):
                     used.update(name.name for name in names)
     return {name for name in used - ours - DOCUMENTED if name.startswith("_") and not name.endswith("__")}

@@ -17,7 +17,7 @@ def cases_of(test, databases=NAMES):
 
 @pytest.mark.parametrize("databases", [NAMES, ("sqlite", "mysql", "mariadb"), ("sqlite", "postgresql")])
 def test_a_turn_has_sqlite_and_one_server_for_each_case_and_three_turns_have_everything(databases):
-    test = "admin/test_failed.py::test_a_blocked_clock_leaves_traces"
+    test = "admin/failed/test_failed.py::test_a_blocked_clock_leaves_traces"
     cases = cases_of(test, databases)
     turns = [cases - out_of_turn(cases, turn) for turn in (7, 8, 9)]
     for running in turns:
@@ -27,15 +27,20 @@ def test_a_turn_has_sqlite_and_one_server_for_each_case_and_three_turns_have_eve
 
 
 @pytest.mark.parametrize(
-    "test", ["consumer/test_claim.py::test_it", "unique/test_unique_races.py::test_it", "steps/test_joins.py::test_it_skips_a_locked_row"]
+    "test",
+    [
+        "consumer/test_claim.py::test_it",
+        "features/unique/test_unique_races.py::test_it",
+        "features/steps/test_joins.py::test_it_skips_a_locked_row",
+    ],
 )
 def test_claims_locks_and_races_wait_for_no_turn(test):
     assert out_of_turn(cases_of(test), 0) == set()
 
 
 def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly():
-    slow = cases_of("model/test_simulation.py::test_it")
-    cases = slow | cases_of("admin/test_failed.py::test_it")
+    slow = cases_of("simulation/test_simulation.py::test_it")
+    cases = slow | cases_of("admin/failed/test_failed.py::test_it")
     parts = [cases_in_part(cases, number, 7) for number in range(1, 8)]
     assert sorted(case for part in parts for case in part) == sorted(cases)
     assert {len(part & slow) for part in parts} == {11, 12}

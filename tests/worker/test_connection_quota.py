@@ -136,7 +136,7 @@ def test_a_transaction_inside_another_does_not_wait_for_its_own_thread(clock):
 @pytest.mark.databases("postgresql", "mariadb")
 @pytest.mark.parametrize(("jobs", "budget"), [(0, 2), (400, 4)], ids=["idle", "busy"])
 def test_a_slow_server_gets_no_more_connections_than_the_budget(queue, database, monkeypatch, jobs, budget):
-    for module in ("services", "maintenance"):  # so that all threads have work at once
+    for module in ("services", "upkeep.maintenance"):  # so that all threads have work at once
         monkeypatch.setattr(f"sqlqueue._worker.{module}.HEARTBEAT_SECONDS", 0.2)
     if not jobs:  # on a busy machine, a slow transaction would count as stuck
         monkeypatch.setattr(quota, "STUCK_AFTER", PATIENCE)

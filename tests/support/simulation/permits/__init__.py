@@ -1,3 +1,3 @@
 """
-The simulation of rate limits, circuit breakers and replacing pushes. See README.md in `tests/model`.
+The simulation of rate limits, circuit breakers and replacing pushes. See README.md in `tests/simulation`.
 """

@@ -70,7 +70,7 @@ class PermitWorld(World):
     def _replace_real_waits(self, patch: pytest.MonkeyPatch) -> None:
         super()._replace_real_waits(patch)
         time = SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep)
-        for module in ("middleware._asking", "middleware.rate_limit", "_jobs.middleware"):
+        for module in ("middleware._asking", "middleware.rate_limit", "_model.runs.middleware"):
             patch.setattr(f"sqlqueue.{module}.time", time)
         patch.setattr("sqlqueue.middleware._asking.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
 

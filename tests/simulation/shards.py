@@ -17,11 +17,11 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Key, NotTransactional, OptionError
 from sqlqueue.testing import Clock
-from tests.model.everything import Everything
-from tests.model.machine import MAX_BACKLOG, OPERATIONS, Machine
-from tests.model.plans import BatchPlan, JobPlan, Plan, Planner, labels_in
-from tests.model.state import Run
-from tests.model.system import WAYS, Application, Snapshot, System
+from tests.simulation.everything import Everything
+from tests.simulation.machine import MAX_BACKLOG, OPERATIONS, Machine
+from tests.simulation.plans import BatchPlan, JobPlan, Plan, Planner, labels_in
+from tests.simulation.state import Run
+from tests.simulation.system import WAYS, Application, Snapshot, System
 from tests.support.apps.sharded_shop import Note, notes, sharded_sessions
 
 TELLING = ("session", "connection", "second engine", "connection of a ShardedSession")

@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Iterable
 
 from sqlqueue import Key
-from tests.model.claims import is_due, may_be_parked
-from tests.model.plans import UNIQUE_KEYS, JobPlan, labels_in
-from tests.model.state import Batch, Job, Model, around
-from tests.model.system import FOLLOW_UPS, HOUR, Handler, Snapshot, System
+from tests.simulation.claims import is_due, may_be_parked
+from tests.simulation.plans import UNIQUE_KEYS, JobPlan, labels_in
+from tests.simulation.state import Batch, Job, Model, around
+from tests.simulation.system import FOLLOW_UPS, HOUR, Handler, Snapshot, System
 
 
 def learn_ids(model: Model, seen: Snapshot, highest: Counter[type]) -> None:

@@ -16,11 +16,11 @@ import sqlalchemy as sa
 from sqlqueue import Fixed, JobContext, Queue, Release
 from sqlqueue.middleware import RateLimited, SkipIf, ThrottlesExceptions
 from sqlqueue.testing import Clock
+from tests.features.waiting.deploys import HOUR, hourly, labels
 from tests.support.internals import RateOfEachWorker, Repairs, asking, own_database, tables_of
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import jobs_in, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
-from tests.waiting.deploys import HOUR, hourly, labels
 
 pytestmark = pytest.mark.sampled
 

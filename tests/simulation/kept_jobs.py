@@ -7,8 +7,8 @@ from __future__ import annotations
 from copy import copy
 from functools import cached_property
 
-from tests.model.machine import Machine
-from tests.model.system import ALL, HOUR, Snapshot, System
+from tests.simulation.machine import Machine
+from tests.simulation.system import ALL, HOUR, Snapshot, System
 
 KEEP_HOURS = {"plain": 2.5, "picky": 1.5, "single": 1.5, "tenant": 100.5, "both": 2.5, "transactional": 100.5}
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.model.plans import WITH_ON_FAILURE, WITH_RETRY_ON, JobPlan, Plan
+from tests.simulation.plans import WITH_ON_FAILURE, WITH_RETRY_ON, JobPlan, Plan
 
 LEASE, BACKOFF = 1.25, 1
 """Hours. A lease ends during its second hour, also with the grace period that SQLite adds."""

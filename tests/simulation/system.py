@@ -20,8 +20,8 @@ from sqlalchemy.orm import Session
 from sqlqueue import BatchInfo, Discard, Fail, FailedJob, Fixed, JobContext, JobInfo, Key, Queue, Release, Retry, Sensitive, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import worker_dies
-from tests.model.plans import WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
-from tests.model.state import BACKOFF, LEASE
+from tests.simulation.plans import WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
+from tests.simulation.state import BACKOFF, LEASE
 from tests.support.internals import run_of
 
 HOUR = 3600

@@ -23,8 +23,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Discard, Fail, Fixed, Key, LockTimeout, Queue, Release, batch
 from sqlqueue.testing import Clock, worker_dies
-from tests.model.everything import SETTINGS
-from tests.model.system import ALL, HOUR
+from tests.simulation.everything import SETTINGS
+from tests.simulation.system import ALL, HOUR
 
 SIZE = 5
 BAD = {"error": ValueError, "fail": Fail, "discard": Discard}

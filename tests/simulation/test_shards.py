@@ -17,9 +17,9 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import current_job
-from tests.model.plans import BatchPlan, JobPlan, Planner
-from tests.model.shards import Database, Shard, ShardSystem
-from tests.model.system import Application, System
+from tests.simulation.plans import BatchPlan, JobPlan, Planner
+from tests.simulation.shards import Database, Shard, ShardSystem
+from tests.simulation.system import Application, System
 from tests.support.apps.sharded_shop import sharded_sessions
 from tests.support.servers import Server
 

@@ -18,18 +18,18 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
+from tests.features.waiting import limits_app
+from tests.features.waiting.limits_app import BURST, LIMIT, RATE
 from tests.support.internals import registry_of, tables_of
+from tests.support.paths import ROOT
 from tests.support.rows import keys_in
 from tests.support.servers import Database
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually, jobs
-from tests.waiting import limits_app
-from tests.waiting.limits_app import BURST, LIMIT, RATE
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[2]
 PROCESSES = 4
 LONG = 300.0
 
@@ -49,7 +49,7 @@ class Fleet:
 
     def start(self, **options: Any) -> subprocess.Popen[bytes]:
         told = {"LIMITS_URL": self._url, "LIMITS_FOLDER": str(self.folder), "LIMITS_OPTIONS": json.dumps(options)}
-        process = start_python(ROOT / "tests/waiting/limits_app.py", env=os.environ | told | {"PYTHONPATH": python_path(ROOT)})
+        process = start_python(ROOT / "tests/features/waiting/limits_app.py", env=os.environ | told | {"PYTHONPATH": python_path(ROOT)})
         self._processes.append(process)
         return process
 

@@ -18,10 +18,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from sqlqueue.testing import Clock
-from tests.model import checks, claims
-from tests.model.plans import QUEUES, JobPlan, Planner, labels_in
-from tests.model.state import ERRORS, Model, Run
-from tests.model.system import WAYS, Handler, Snapshot, System
+from tests.simulation import checks, claims
+from tests.simulation.plans import QUEUES, JobPlan, Planner, labels_in
+from tests.simulation.state import ERRORS, Model, Run
+from tests.simulation.system import WAYS, Handler, Snapshot, System
 
 OUTCOMES = (*["done"] * 6, "discarded", *ERRORS, "other error", "fail", "fail", "release", "postpone", "died", "died")
 MAX_BACKLOG = 8

@@ -9,9 +9,9 @@ from dataclasses import replace
 from click.testing import CliRunner
 
 from sqlqueue.cli import main
-from tests.model.machine import Machine, operation
-from tests.model.plans import QUEUES
-from tests.model.state import Batch, Job
+from tests.simulation.machine import Machine, operation
+from tests.simulation.plans import QUEUES
+from tests.simulation.state import Batch, Job
 
 
 class Operators(Machine):

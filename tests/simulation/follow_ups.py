@@ -4,9 +4,9 @@
 
 from __future__ import annotations
 
-from tests.model import checks
-from tests.model.machine import Machine
-from tests.model.system import FOLLOW_UPS, Snapshot
+from tests.simulation import checks
+from tests.simulation.machine import Machine
+from tests.simulation.system import FOLLOW_UPS, Snapshot
 
 
 class FollowUps(Machine):

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 from hypothesis import HealthCheck, Phase, settings
 
-from tests.model.checkpoints import Checkpoints
-from tests.model.follow_ups import FollowUps
-from tests.model.kept_jobs import KeptJobs
-from tests.model.operators import Operators
+from tests.simulation.checkpoints import Checkpoints
+from tests.simulation.follow_ups import FollowUps
+from tests.simulation.kept_jobs import KeptJobs
+from tests.simulation.operators import Operators
 
 SETTINGS = settings(
     max_examples=10,  # for each seed: later examples would mostly be mutations that repeat the earlier ones

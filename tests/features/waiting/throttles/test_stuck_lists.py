@@ -8,10 +8,10 @@ import pytest
 
 from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock
+from tests.features.waiting.deploys import HOUR, hourly, labels
 from tests.support.internals import RateOfEachWorker, journal, own_database
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import keys_in, statements_of
-from tests.waiting.deploys import HOUR, hourly, labels
 
 pytestmark = pytest.mark.sampled
 

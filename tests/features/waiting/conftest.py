@@ -6,8 +6,8 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.features.waiting.deploys import Fleet
 from tests.support.internals import asking
-from tests.waiting.deploys import Fleet
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import json
 from functools import partial
 from typing import Any
 
-from tests.model.machine import Machine
-from tests.model.state import Run
-from tests.model.system import FOLLOW_UPS, Snapshot
+from tests.simulation.machine import Machine
+from tests.simulation.state import Run
+from tests.simulation.system import FOLLOW_UPS, Snapshot
 
 
 class Checkpoints(Machine):

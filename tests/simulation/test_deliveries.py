@@ -19,7 +19,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Pushed, Queue, Release, StaleDelivery
-from tests.model.state import MAX_REPLACED
+from tests.simulation.state import MAX_REPLACED
 from tests.support.internals import after, consumer_of, now, tables_of
 
 HOUR = 3600

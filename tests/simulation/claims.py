@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from tests.model.plans import JobPlan
-from tests.model.state import LEASE, Job, Model, Run, around
-from tests.model.system import Snapshot
+from tests.simulation.plans import JobPlan
+from tests.simulation.state import LEASE, Job, Model, Run, around
+from tests.simulation.system import Snapshot
 
 
 def leased(model: Model) -> list[Run]:

@@ -16,8 +16,8 @@ import sqlalchemy as sa
 from hypothesis import seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.model.everything import SETTINGS, Everything
-from tests.model.system import System
+from tests.simulation.everything import SETTINGS, Everything
+from tests.simulation.system import System
 from tests.support.servers import Server
 
 
