@@ -11,6 +11,7 @@ from functools import partial
 
 from sqlqueue._features.waiting.limits.limit_rows import SUFFIX_LENGTH
 from sqlqueue._features.waiting.limits.limits import Limits
+from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release
@@ -54,7 +55,7 @@ class ConcurrencyLimit(SharedState):
         limit = None if held and self.of_job else self.limit_of(context)
         if limit is not None and limit.key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
-            limits = partial(Limits, watch=job.host.watch, grace=job.host.grace)
+            limits = partial(Limits, watch=job.host.watch or SnapshotWatch(), grace=job.host.grace)
             with released_in_trouble("its slot could not be acquired", context):
                 has_slot = store.write(lambda connection, tables: limits(connection, tables).acquire(delivery, limit))
             if not has_slot:

@@ -85,7 +85,7 @@ from sqlqueue._features.unique import freeing as unique_keys
 from sqlqueue._features.unique.freeing import LONGEST_AGO, start
 from sqlqueue._features.unique.taking import UNTIL_STARTED
 from sqlqueue._features.waiting import journal, snapshots
-from sqlqueue._features.waiting.gates import GATES
+from sqlqueue._features.waiting.gates import GATES, open_gate
 from sqlqueue._features.waiting.limits.limits import Limits
 from sqlqueue._features.waiting.throttles import pacing, rounds
 from sqlqueue._features.waiting.throttles.breakers import note_exception, read_pause
@@ -389,7 +389,7 @@ def remembered_lanes(consumer):
 
 
 def acquire_slot(connection, tables, delivery, limit):
-    return Limits(connection, tables).acquire(delivery, limit)
+    return open_gate(Limits.kind, connection, tables).acquire(delivery, limit)
 
 
 def consumer_of(queue: Queue) -> Consumer:

@@ -20,7 +20,7 @@ from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.deliveries.throttles import Throttle
 
 from .gate import Gate, Key, keys_of
-from .gates import GATES
+from .gates import GATES, open_gate
 from .locked_keys import LockedKeys
 from .replacements import REPLACED
 from .snapshots import SnapshotWatch
@@ -89,7 +89,9 @@ class Admission:
 
     def _gate(self, kind: str) -> Gate:
         if kind not in self._gates:
-            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch, self._pacer, self._grace)
+            self._gates[kind] = open_gate(
+                kind, self._connection, self._tables, self._watch, self._pacer, grace=self._grace
+            )
         return self._gates[kind]
 
     @property

@@ -15,11 +15,6 @@ from sqlqueue._database import database_of
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.grace import Grace, cautious_grace
-
-from .journal import Journal
-from .snapshots import SnapshotWatch
-from .throttles.pacer import Pacer
 
 __all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
 
@@ -71,23 +66,12 @@ class Gate(ABC):
 
     kind: ClassVar[str]
 
-    def __init__(
-        self,
-        connection: sa.Connection,
-        tables: Tables,
-        watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
-        grace: Grace = cautious_grace,
-    ) -> None:
+    def __init__(self, connection: sa.Connection, tables: Tables) -> None:
         self.blocked: defaultdict[str | None, list[int]] = defaultdict(list)
         """The ids of the jobs to park, by the limit or the list that they wait for, or by None."""
         self._connection = connection
         self._tables = tables
         self._database = database_of(connection.dialect)
-        self._watch = watch or SnapshotWatch()
-        self._pacer = pacer
-        self._grace = grace
-        self._journal = Journal(connection, tables, self.kind)
 
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
         """

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import WAIT_PREFIX
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
@@ -31,6 +31,7 @@ __all__ = [
     "find_blockers",
     "may_last",
     "name_of_gate",
+    "open_gate",
     "rivals_of",
     "stalled_keys",
 ]
@@ -39,6 +40,28 @@ GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacem
 """In the order in which they are locked."""
 WAIT_MARKS = (*PREFIXES, BEHIND, WAIT_PREFIX)
 """The prefixes that tell what a job waits for from the name of a worker. Both are stored in one column."""
+
+
+def open_gate(
+    kind: str,
+    connection: sa.Connection,
+    tables: Tables,
+    watch: SnapshotWatch | None = None,
+    pacer: Pacer | None = None,
+    *,
+    grace: Grace = cautious_grace,
+) -> Gate:
+    """
+    Build a gate for one transaction, from those parts of a worker that its kind needs. `Admission` describes them.
+    """
+    if kind == Replacements.kind:
+        return Replacements(connection, tables, grace)
+    watch = watch or SnapshotWatch()
+    if kind == Throttles.kind:
+        return Throttles(connection, tables, watch, pacer)
+    if kind == Turns.kind:
+        return Turns(connection, tables, watch, grace)
+    return Limits(connection, tables, watch, grace)
 
 
 def stalled_keys(
@@ -53,9 +76,9 @@ def stalled_keys(
     """
     The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
     """
-    used = [gate for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
-    gates = [gate(connection, tables, watch, pacer, grace) for gate in used]
-    needs_holds = any(gate is not Throttles for gate in used)
+    used = [kind for kind, is_used in zip(GATES, in_use, strict=True) if is_used]
+    gates = [open_gate(kind, connection, tables, watch, pacer, grace=grace) for kind in used]
+    needs_holds = any(kind != Throttles.kind for kind in used)
     holds = current_holds(connection, tables, grace) if needs_holds else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
 
@@ -86,6 +109,6 @@ def name_of_gate(awaited: str | None) -> str:
 def find_blockers(
     connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool
 ) -> list[Blocker]:
-    gates = (gate(connection, tables) for gate in GATES.values())
+    gates = (open_gate(kind, connection, tables) for kind in GATES)
     blockers = (gate.explain(row, is_parked=is_parked, shows_keys=shows_keys) for gate in gates)
     return [blocker for blocker in blockers if blocker is not None]

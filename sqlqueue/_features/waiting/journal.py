@@ -99,6 +99,8 @@ class Journal:
         self._changes[key] = None
 
     def flush(self) -> None:
+        if not self._changes:
+            return
         self.read(self._changes)  # release 0.3 may have left an entry behind for a row that is forwarded only now
         table = self._tables.keys
         replaced = self._changes.keys() & self._numbers.keys()

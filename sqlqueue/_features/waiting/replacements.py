@@ -17,14 +17,12 @@ from sqlqueue._database.schema import FAR, Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.runs.steps import Kind
 
 from .gate import Blocker, Gate
 from .holds import current_holds
 from .limits.limit_rows import BEHIND, LOCK
-from .snapshots import SnapshotWatch
-from .throttles.pacer import Pacer
 from .waiting_lists import WaitingLists
 
 __all__ = ["REPLACED", "Replacements"]
@@ -43,15 +41,9 @@ class Replacements(Gate):
 
     kind = REPLACED
 
-    def __init__(
-        self,
-        connection: sa.Connection,
-        tables: Tables,
-        watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
-        grace: Grace = cautious_grace,
-    ) -> None:
-        super().__init__(connection, tables, watch, pacer, grace)
+    def __init__(self, connection: sa.Connection, tables: Tables, grace: Grace) -> None:
+        super().__init__(connection, tables)
+        self._grace = grace
         self._lists = WaitingLists(connection, tables)
         self._keys: set[str] = set()
         self._active: set[str] = set()

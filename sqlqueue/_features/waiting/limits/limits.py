@@ -19,9 +19,8 @@ from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
 from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate
 from sqlqueue._features.waiting.holds import current_holds
-from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
+from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry, Journal
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
-from sqlqueue._features.waiting.throttles.pacer import Pacer
 from sqlqueue._features.waiting.waiters import (
     first_waiters,
     rank_of,
@@ -34,7 +33,7 @@ from sqlqueue._features.waiting.waiters import (
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
 from sqlqueue._model.deliveries.delivery import Delivery, Limit
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.grace import Grace
 
 from .limit_rows import BEHIND, HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
 
@@ -67,15 +66,11 @@ class Limits(Gate):
 
     kind = LIMIT
 
-    def __init__(
-        self,
-        connection: sa.Connection,
-        tables: Tables,
-        watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
-        grace: Grace = cautious_grace,
-    ) -> None:
-        super().__init__(connection, tables, watch, pacer, grace)
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch, grace: Grace) -> None:
+        super().__init__(connection, tables)
+        self._watch = watch
+        self._grace = grace
+        self._journal = Journal(connection, tables, self.kind)
         self._usage: dict[str, _Usage] = {}
         self._obsolete: set[str] = set()
         """Rows to delete."""

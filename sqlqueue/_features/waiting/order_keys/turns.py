@@ -38,12 +38,11 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, waits_for
 from sqlqueue._features.waiting.gate import TURN, Blocker, Gate
 from sqlqueue._features.waiting.holds import current_holds
-from sqlqueue._features.waiting.journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
+from sqlqueue._features.waiting.journal import FORWARDED, ONE, Entry, Journal, has_prefix, name_of, prefix_of
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
-from sqlqueue._features.waiting.throttles.pacer import Pacer
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.deliveries.grace import Grace
 
 from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
 
@@ -91,15 +90,11 @@ class Turns(Gate):
 
     kind = TURN
 
-    def __init__(
-        self,
-        connection: sa.Connection,
-        tables: Tables,
-        watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
-        grace: Grace = cautious_grace,
-    ) -> None:
-        super().__init__(connection, tables, watch, pacer, grace)
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch, grace: Grace) -> None:
+        super().__init__(connection, tables)
+        self._watch = watch
+        self._grace = grace
+        self._journal = Journal(connection, tables, self.kind)
         self._turns: dict[str, _Turn] = {}
         self._present: dict[int, str] = {}
         """The keys of claimed and retried jobs, by id. Such an id may lie below the floor."""

@@ -13,12 +13,11 @@ from sqlqueue._database import in_groups
 from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
 from sqlqueue._features.waiting.gate import Blocker, Gate
-from sqlqueue._features.waiting.journal import IDLE_SECONDS
+from sqlqueue._features.waiting.journal import IDLE_SECONDS, Journal
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
 
 from .pacer import Alarm, Pacer
@@ -49,15 +48,11 @@ class Throttles(Gate):
 
     kind = THROTTLE
 
-    def __init__(
-        self,
-        connection: sa.Connection,
-        tables: Tables,
-        watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
-        grace: Grace = cautious_grace,
-    ) -> None:
-        super().__init__(connection, tables, watch, pacer, grace)
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch, pacer: Pacer | None) -> None:
+        super().__init__(connection, tables)
+        self._watch = watch
+        self._pacer = pacer
+        self._journal = Journal(connection, tables, self.kind)
         self.alarms: dict[str, Alarm] = {}
         """The alarms to set after the commit."""
         self.ended_alarms: list[Alarm] = []
