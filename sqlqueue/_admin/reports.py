@@ -30,6 +30,7 @@ from .jobs.job_filter import JobFilter
 from .jobs.job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .jobs.records import JobRecord, may_show_values, read_job, visible_arguments
 from .jobs.search import Search
+from .jobs.search_terms import parse_search
 from .jobs.states import QUEUED, QUEUED_FILTERS, check_state, in_state
 from .jobs.step_queries import SignalInfo, list_steps, untaken_signals
 from .jobs.why_waiting import explain
@@ -128,6 +129,12 @@ class Reports:
         """
         database = self._database
         return Search(reporting(database.read), database.tables, self._registry, database.shard, visible_only)
+
+    def matching(self, text: str, state: str, batch: int | None, limit: int) -> list[JobRecord]:
+        """
+        See `Queue.search`.
+        """
+        return self.search().records(JobFilter(state=state, batch=batch, terms=parse_search(text)), limit)
 
     def find(
         self, *, queue: str | None, name: str | None, state: str | None, key: str | Key | None, limit: int

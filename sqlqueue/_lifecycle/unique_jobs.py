@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 
@@ -34,12 +35,17 @@ from sqlqueue._features.unique.taking import (
     taken_by_now,
     transfer_key,
 )
-from sqlqueue._features.waiting.order_keys.turns import note_moved
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.stored_keys import Spellings, stored_order
 from sqlqueue._model.jobs.workflows import STANDALONE, Membership
+from sqlqueue._model.lazy_modules import LazyModule
 
 from .late_claims import was_claimed_meanwhile
+
+if TYPE_CHECKING:
+    from sqlqueue._features.waiting.order_keys import turns
+else:
+    turns = LazyModule("sqlqueue._features.waiting.order_keys.turns")
 
 __all__ = ["choose_keys", "insert_unique_job"]
 
@@ -157,7 +163,7 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
             transfer_key(connection, tables, owner, owner.job_id, policy)
         order_key = stored_order(job.options.ordered_by)
         if order_key is not None and order_key != old.ordered_by:
-            note_moved(connection, tables, owner.job_id, order_key)
+            turns.note_moved(connection, tables, owner.job_id, order_key)
         return Pushed(owner.job_id, created=False)
     id = insert_job(connection, tables, job, wakes, owner.key, replaces=_jobs_to_wait_for(connection, tables, owner))
     transfer_key(connection, tables, owner, id, policy)

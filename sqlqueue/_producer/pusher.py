@@ -4,45 +4,30 @@ Pushing: from a job with its arguments and options to a row in the caller's tran
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from copy import copy
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import sqlalchemy as sa
-from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementError
 from sqlalchemy.orm import Session, scoped_session
 
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.session_watch import session_watcher
-from sqlqueue._database.connections.sessions import check_async, check_session, producer_connection
-from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._database.shards import find_shard
-from sqlqueue._database.versions import require_v3, require_v4
-from sqlqueue._features.steps.mailboxes import post_value
-from sqlqueue._features.steps.signals import Answer, send_signal
-from sqlqueue._features.unique.taking import take_once, taken_among
+from sqlqueue._database.versions import require_v3
 from sqlqueue._features.workflows.chains import check_stored_size
 from sqlqueue._features.workflows.counts import Change, append_changes
 from sqlqueue._features.workflows.nesting import check_may_add
-from sqlqueue._lifecycle.deleting import delete_job
 from sqlqueue._lifecycle.enqueue import Written, enqueue
-from sqlqueue._lifecycle.suspensions import wake_receiver
 from sqlqueue._model.arguments.annotations import is_event_class
 from sqlqueue._model.arguments.encryption import is_encrypted
-from sqlqueue._model.arguments.models import write_with_models
-from sqlqueue._model.arguments.serialization import encode_untyped, from_json, read_value, to_json
-from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._model.deliveries.own_headers import CLOCK_OFFSET, without_own_headers
 from sqlqueue._model.jobs.headers import Headers
 from sqlqueue._model.jobs.job import NOTHING, BoundJob, Pushed
 from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._model.jobs.stored_keys import former_once_key, stored_once_key
 from sqlqueue._model.jobs.workflows import (
     Workflow,
     jobs_in,
@@ -52,39 +37,38 @@ from sqlqueue._model.jobs.workflows import (
     with_headers,
     with_shard,
 )
+from sqlqueue._model.lazy_modules import LazyModule
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.context import current_run
-from sqlqueue._model.runs.steps import check_step_name
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._model.telemetry import tracing
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, UnknownJob
-from sqlqueue.events import Event, JobCommitted, JobPushed, JobPushing
 
 from .after_commit import (
-    UNCOMMITTED_SIGNAL,
-    LocalWakeups,
     OpenTransaction,
     calling_line,
     follow_transaction,
     open_transaction,
 )
 from .enqueuer import Enqueuer
-from .late_pushes import refuse_if_ended
+from .routing import Router, writing_arguments
 
 if TYPE_CHECKING:
-    from sqlqueue._model.session_types import AnyAsyncSession
+    from sqlqueue import events
+    from sqlqueue._producer import deleting
+else:
+    events = LazyModule("sqlqueue.events")
+    deleting = LazyModule("sqlqueue._producer.deleting")
 
-__all__ = ["Interceptor", "Pusher", "Recipient", "SizedJob", "writing_arguments"]
+__all__ = ["Pusher", "SizedJob"]
 
-T = TypeVar("T")
 
 OWN_DUPLICATE = (
     "has pushed a job with its own unique key, which was dropped as a duplicate. If that was its successor, "
     'give it another key, or use unique_until="started" without unique_for, and ordered_by to run them in turn'
 )
-MAX_SIGNAL_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,35 +78,7 @@ class SizedJob(BoundJob):
     """
 
 
-class Recipient(Protocol):
-    """
-    Takes pushes in place of the database, after they have passed every check.
-    """
-
-    def push(self, session: object, job: BoundJob, /) -> Pushed: ...
-    def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed: ...
-    def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool: ...
-    def signal(self, session: object, key: str, value: Any, shard: str | None, /) -> Answer: ...
-    def post(self, session: object, key: str, value: Any, shard: str | None, /) -> None: ...
-
-
-class Interceptor(Protocol):
-    """
-    Sees each push before it is written: `queue.fake()` and `queue.inline()`.
-    """
-
-    takes_any_session: bool
-    """The session may be a mock, or None."""
-
-    def recipient(self, session: object, /) -> Recipient | None:
-        """
-        Return the recipient of this session's pushes, or None if they go to the database.
-        """
-
-    def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool: ...
-
-
-class Pusher:
+class Pusher(Router):
     """
     Writes jobs on the caller's connection, in the caller's transaction.
 
@@ -130,95 +86,16 @@ class Pusher:
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
+        super().__init__(database, registry, listeners)
         check_integer(max_payload, "max_payload")
         self.headers: Headers = Headers(registry.header_readers)
-        self.local_wakeups: LocalWakeups = LocalWakeups()
-        self.registry = registry
         self.has_pushed: bool = False
         self.enqueuer: Enqueuer = Enqueuer(database, lambda: self._takes_any_session)
         self.root: Pusher = self
         """The pusher of the whole queue."""
-        self.shard: str | None = None
-        self._shards: Mapping[str, Pusher] = {}
-        self._database = database
-        self._tables = database.tables
-        self._listeners = listeners
         self.max_payload = max_payload
         self.limit_name: str = "max_payload"
         """What the application calls that setting."""
-        self._interceptors: list[Interceptor] = []
-
-    def add_shard(self, name: str, listeners: Listeners) -> Pusher:
-        pusher = copy(self)
-        pusher.shard = name
-        pusher.local_wakeups = LocalWakeups()
-        pusher._shards = {}  # noqa: SLF001  # a Pusher
-        pusher._listeners = listeners  # noqa: SLF001  # a Pusher
-        pusher._interceptors = []  # noqa: SLF001  # a Pusher
-        self._shards = {**self._shards, name: pusher}
-        return pusher
-
-    def routed(self, session: object, method: str, named: Iterable[str | None] = ()) -> Pusher:
-        """
-        The pusher of the shard that a call is for, or else this one.
-        """
-        if not self._shards:
-            return self
-        name = find_shard(self._database, session, named, method, connects=not self._takes_any_session)
-        return self if name is None else self._shards[name]
-
-    def connection(self, session: object, method: str) -> sa.Connection:
-        """
-        The caller's connection. See `producer_connection`.
-        """
-        if self.shard is not None:
-            find_shard(self._database, session, [self.shard], method)
-        try:
-            return producer_connection(session, self._tables, method, self.shard)
-        except InvalidRequestError as error:
-            if not isinstance(error, PendingRollbackError):  # which names the error of the flush
-                refuse_if_ended(session, error)
-            raise
-
-    @contextmanager
-    def intercepted_by(self, interceptor: Interceptor) -> Iterator[None]:
-        """
-        Give every push of all threads to `interceptor` inside the block. If blocks are nested, the innermost gets them.
-        """
-        self._interceptors.append(interceptor)
-        try:
-            yield
-        finally:
-            self._interceptors.remove(interceptor)  # not pop(): blocks in different threads may end in any order
-
-    @property
-    def _takes_any_session(self) -> bool:
-        return bool(self._interceptors) and self._interceptors[-1].takes_any_session
-
-    def recipient(self, session: object) -> Recipient | None:
-        """
-        Return the test's recipient of this session's pushes, or None if they go to the database.
-        """
-        return self._interceptors[-1].recipient(session) if self._interceptors else None
-
-    def check_session(self, session: object, method: str) -> None:
-        """
-        Check the first argument of `method`, unless pushes are faked.
-
-        Raises:
-            TypeError: it is not the kind of session or connection that the method takes.
-        """
-        if not self._takes_any_session:
-            check_session(session, method)
-
-    async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T]) -> T:
-        """
-        Run `call` with the synchronous session inside an AsyncSession or AsyncConnection.
-        """
-        if self._takes_any_session:
-            return call(session)  # type: ignore[arg-type]
-        running: Awaitable[T] = check_async(session, method).run_sync(call)
-        return await running
 
     def bind_named(self, name: str, payload: Mapping[str, Any], options: Mapping[str, Any]) -> BoundJob:
         """
@@ -282,7 +159,7 @@ class Pusher:
             session = session()
         opened = open_transaction(session)
         connection = None
-        if opened is not None and opened.tables is self._tables and self.shard is None:
+        if opened is not None and opened.tables is self.tables and self.shard is None:
             connection = opened.connection()
         # Reuse the connection that the transaction's first push has checked. But a commit listener may push after the
         # transaction has ended, and a savepoint only begins when the session is asked for its connection.
@@ -292,13 +169,13 @@ class Pusher:
             connection = self.connection(session, "push")
             wakes = database_of(connection.dialect).wakes_by_push(connection)
         if self._listeners.kinds:
-            self._emit(JobPushing, job)
+            self._emit(events.JobPushing, job)
         with writing_arguments(connection):
             self.check_tables(connection, [job])
-            pushed = enqueue(connection, self._tables, [(job, None)], wakes).pushed
+            pushed = enqueue(connection, self.tables, [(job, None)], wakes).pushed
         assert pushed is not None
         if pushed.created or job.options.on_conflict == "replace":
-            opened = opened or follow_transaction(session, connection, self._tables, wakes)
+            opened = opened or follow_transaction(session, connection, self.tables, wakes)
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
         else:
             self._warn_if_own_duplicate([pushed.id])
@@ -321,15 +198,15 @@ class Pusher:
         wakes = database_of(connection.dialect).wakes_by_push(connection)
         if self._listeners.kinds:
             for job in jobs:
-                self._emit(JobPushing, job)
+                self._emit(events.JobPushing, job)
         with writing_arguments(connection):
             self.check_tables(connection, jobs)
-            written = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes)
+            written = enqueue(connection, self.tables, [(job, None) for job in jobs], wakes)
         if written.duplicate_of:
             self._warn_if_own_duplicate(written.duplicate_of)
         created = written.created
         if created or any(job.options.on_conflict == "replace" for job in jobs):
-            self._after_writing(follow_transaction(session, connection, self._tables, wakes), jobs, created)
+            self._after_writing(follow_transaction(session, connection, self.tables, wakes), jobs, created)
         return len(created)
 
     def push_workflows(self, session: AnySession, workflows: Iterable[Workflow], batch: int | None = None) -> Written:
@@ -350,21 +227,21 @@ class Pusher:
             session = session()
         connection = self.connection(session, "push")
         wakes = database_of(connection.dialect).wakes_by_push(connection)
-        if JobPushing in self._listeners.kinds:
+        if self._listeners.kinds and events.JobPushing in self._listeners.kinds:
             for job in (job for workflow in workflows for job in starting(workflow)):
-                self._emit(JobPushing, job)
+                self._emit(events.JobPushing, job)
         with writing_arguments(connection):
             check_stored_size(connection, workflows)
             self.check_tables(connection, (job for workflow in workflows for job in jobs_in(workflow)))
             if batch is not None:
-                database_of(connection.dialect).lock_for_writing(connection, self._tables)
-                check_may_add(connection, self._tables, batch, workflows)
-            written = enqueue(connection, self._tables, [(workflow, batch) for workflow in workflows], wakes)
+                database_of(connection.dialect).lock_for_writing(connection, self.tables)
+                check_may_add(connection, self.tables, batch, workflows)
+            written = enqueue(connection, self.tables, [(workflow, batch) for workflow in workflows], wakes)
             if batch is not None:
-                append_changes(connection, self._tables, {batch: Change(total=written.count, pending=written.count)})
+                append_changes(connection, self.tables, {batch: Change(total=written.count, pending=written.count)})
         if written.duplicate_of:
             self._warn_if_own_duplicate(written.duplicate_of)
-        opened = follow_transaction(session, connection, self._tables, wakes) if written.count else None
+        opened = follow_transaction(session, connection, self.tables, wakes) if written.count else None
         if opened is not None:
             # An empty batch writes only its callback.
             jobs = [job for job, _ in written.created] or [job for workflow in workflows for job in jobs_in(workflow)]
@@ -391,15 +268,9 @@ class Pusher:
 
     def delete(self, session: AnySession, wanted: int | str, shard: str | None = None, /) -> bool:
         """
-        Remove a job that is not leased, by its id or its stored unique key.
+        A job knows only its pusher, so `Job.delete` passes through here.
         """
-        if (pusher := self.routed(session, "delete", [shard])) is not self:
-            return pusher.delete(session, wanted)
-        if (recipient := self.recipient(session)) is not None:
-            return recipient.delete(session, wanted, self.shard)
-        connection = self.connection(session, "delete")
-        with writing_arguments(connection):
-            return delete_job(connection, self._tables, self.registry, wanted)
+        return deleting.delete(self, session, wanted, shard)
 
     def payload_of(self, session: AnySession, id: int, shard: str | None) -> str | None:
         """
@@ -407,80 +278,8 @@ class Pusher:
         """
         if (pusher := self.routed(session, "push", [shard])) is not self:
             return pusher.payload_of(session, id, None)
-        query = sa.select(self._tables.jobs.c.payload).where(self._tables.jobs.c.id == id)
+        query = sa.select(self.tables.jobs.c.payload).where(self.tables.jobs.c.id == id)
         return None if self.recipient(session) is not None else self.connection(session, "push").scalar(query)
-
-    def once(self, session: AnySession, key: str, expire_after: float | timedelta | None) -> bool:
-        """
-        Take a key of `Queue.once`. Returns whether it was free.
-        """
-        if (pusher := self.routed(session, "once")) is not self:
-            return pusher.once(session, key, expire_after)
-        stored = stored_once_key(key)
-        kept_for = None if expire_after is None else microseconds(seconds(expire_after, "expire_after"))
-        if self._interceptors:
-            return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6, self.shard)
-        connection = self.connection(session, "once")  # the keys are where the jobs are
-        with writing_arguments(connection):
-            former = former_once_key(key)
-            if former is not None and taken_among(connection, self._tables, [former]):
-                return False
-            return take_once(connection, self._tables, stored, kept_for)
-
-    def signal(self, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> Answer:
-        """
-        See `Queue.signal`.
-        """
-        if (pusher := self.routed(session, "signal")) is not self:
-            return pusher.signal(session, key, value, expire_after)
-        key = check_step_name(key, "key")
-        keep = seconds(expire_after, "expire_after")
-        text = _encode_signal(value)
-        if (recipient := self.recipient(session)) is not None:
-            return recipient.signal(session, key, read_value(text, "value"), self.shard)
-        return self._send(session, "signal", lambda connection: send_signal(connection, self._tables, key, text, keep))
-
-    def post(self, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> None:
-        """
-        See `Queue.post`.
-        """
-
-        def store(connection: sa.Connection) -> tuple[Answer, int | None]:
-            return "accepted", post_value(connection, self._tables, key, text, keep)
-
-        if (pusher := self.routed(session, "post")) is not self:
-            pusher.post(session, key, value, expire_after)
-            return
-        key = check_step_name(key, "key")
-        keep = seconds(expire_after, "expire_after")
-        text = _encode_signal(value)
-        if (recipient := self.recipient(session)) is not None:
-            recipient.post(session, key, read_value(text, "value"), self.shard)
-        else:
-            self._send(session, "post", store)
-
-    def _send(
-        self, session: AnySession, method: str, store: Callable[[sa.Connection], tuple[Answer, int | None]]
-    ) -> Answer:
-        """
-        Store a signal or a mailbox's value, and wake the job that `store` returns.
-        """
-        if isinstance(session, scoped_session):
-            session = session()
-        connection = self.connection(session, method)
-        database = database_of(connection.dialect)
-        with writing_arguments(connection):
-            database.lock_for_writing(connection, self._tables)
-            require_v4(connection, self._tables, f"queue.{method}()")
-            answer, job_id = store(connection)
-            queue = None if job_id is None else wake_receiver(connection, self._tables, job_id)
-        if answer == "accepted":
-            opened = follow_transaction(session, connection, self._tables, database.wakes_by_push(connection))
-            if opened is not None:
-                opened.add(method, warning=UNCOMMITTED_SIGNAL)
-                if queue is not None:
-                    self.local_wakeups.add_to(opened, {queue})
-        return answer
 
     def prepare_all(self, jobs: Iterable[BoundJob]) -> list[BoundJob]:
         """
@@ -488,9 +287,9 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         prepared = [self._prepare(job, filled) for job in jobs]
-        if JobPushing in self._listeners.kinds:
+        if self._listeners.kinds and events.JobPushing in self._listeners.kinds:
             for job in prepared:
-                self._emit(JobPushing, job)
+                self._emit(events.JobPushing, job)
         return prepared
 
     def write_prepared(self, connection: sa.Connection, workflow: Workflow) -> Written:
@@ -498,10 +297,10 @@ class Pusher:
         Write jobs from `prepare_all` on a connection of the queue's own. Call `announce` after the commit.
         """
         with writing_arguments(connection):
-            return enqueue(connection, self._tables, [(workflow, None)])
+            return enqueue(connection, self.tables, [(workflow, None)])
 
     def announce(self, written: Written) -> None:
-        for kind in (JobPushed, JobCommitted):
+        for kind in (events.JobPushed, events.JobCommitted):
             self._emit_all(kind, written.created if kind in self._listeners.kinds else ())
 
     def check_tables(self, connection: sa.Connection, jobs: Iterable[BoundJob]) -> None:
@@ -512,7 +311,7 @@ class Pusher:
             UnusableDatabase: the tables are too old for an option of these jobs.
         """
         if any(job.options.fair_by for job in jobs):
-            require_v3(connection, self._tables, "fair_by")
+            require_v3(connection, self.tables, "fair_by")
 
     def checked_task(self, name: str, payload: str, given: PushOptions, *, is_sized: bool) -> BoundJob:
         """
@@ -594,28 +393,22 @@ class Pusher:
         self.root.has_pushed = True
         if (watcher := session_watcher.get()) is not None and jobs and not jobs[0].options.unique:
             watcher.note_push(jobs[0].name)
-        if JobPushed in self._listeners.kinds:
-            self._emit_all(JobPushed, created)
+        kinds = self._listeners.kinds  # without listeners, the event classes are not loaded
+        if kinds and events.JobPushed in kinds:
+            self._emit_all(events.JobPushed, created)
         if opened is not None and jobs:
-            has_listener = JobCommitted in self._listeners.kinds
-            opened.add(jobs[0].name, partial(self._emit_all, JobCommitted, created) if has_listener else None)
+            has_listener = kinds and events.JobCommitted in kinds
+            opened.add(jobs[0].name, partial(self._emit_all, events.JobCommitted, created) if has_listener else None)
             if self.local_wakeups.subscribers:
                 self.local_wakeups.add_to(opened, {str(job.options.queue) for job in jobs})
 
-    def _emit_all(self, kind: type[Event], created: Sequence[tuple[BoundJob, int | None]]) -> None:
+    def _emit_all(self, kind: type[events.Event], created: Sequence[tuple[BoundJob, int | None]]) -> None:
         for job, id in created:
             self._emit(kind, job, id=id)
 
-    def _emit(self, kind: type[Event], job: BoundJob, **fields: Any) -> None:
+    def _emit(self, kind: type[events.Event], job: BoundJob, **fields: Any) -> None:
         headers = without_own_headers(job.options.headers or {})
         self._listeners.emit(kind, name=job.name, queue=job.options.queue, headers=headers, **fields)
-
-
-def _encode_signal(value: object) -> str:
-    text = write_with_models(value, "value")
-    if len(text) > MAX_SIGNAL_BYTES:
-        raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
-    return text
 
 
 def _with_clock_offset(job: BoundJob) -> BoundJob:
@@ -626,18 +419,3 @@ def _with_clock_offset(job: BoundJob) -> BoundJob:
     if run is None or not run.delivery.clock_offset:
         return job
     return cast(BoundJob, with_headers(job, CLOCK_OFFSET.entry(run.delivery.clock_offset)))
-
-
-@contextmanager
-def writing_arguments(connection: sa.Connection) -> Iterator[None]:
-    """
-    Write on the caller's connection in this block.
-
-    An error of the database is raised as it is, but SQLAlchemy does not print the arguments of the job in its text.
-    """
-    try:
-        with database_of(connection.dialect).writing(connection):
-            yield
-    except StatementError as error:
-        error.hide_parameters = True
-        raise

@@ -23,7 +23,8 @@ from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import Workflow, jobs_in, shards_in
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._model.text.parsing import parse_timezone
-from sqlqueue._producer.pusher import Pusher, writing_arguments
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._producer.routing import writing_arguments
 from sqlqueue.errors import OptionError
 
 from .declared import DeclaredSchedules

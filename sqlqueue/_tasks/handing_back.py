@@ -84,7 +84,7 @@ class HandBack:
         self._database = parts.database
         self._tables = parts.database.tables
         self._registry = parts.registry
-        self._controls = parts.controls
+        self._controls = parts.admin.controls
         self._library = library
         self._broker = broker
         self._report = report

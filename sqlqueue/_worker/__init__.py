@@ -7,6 +7,10 @@ a thread.
 
 from __future__ import annotations
 
+from sqlqueue._model.lazy_modules import load_lazy_modules
+
 from .worker import Summary, Worker
 
 __all__ = ["Summary", "Worker"]
+
+load_lazy_modules()  # here, because every process that runs jobs imports this package at its start

@@ -42,7 +42,7 @@ def read_assignments(assignments: Sequence[str]) -> dict[str, TypedText]:
 
 
 def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dry_run: bool) -> None:
-    retries = parts_of(queue).changed_retries
+    retries = parts_of(queue).admin.changed_retries
     if (plan := retries.check(id, changes)) is None:
         raise Failure(f"there is no failed job {id}")
     if plan.rewind is not None:

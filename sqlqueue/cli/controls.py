@@ -34,7 +34,7 @@ def clear(queues: Sequence[str], force: bool) -> None:
     queue, last_id = open_with_cutoff(last_queued_id)
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
-        count = parts_of(queue).controls.clear(name, last_id)
+        count = parts_of(queue).admin.controls.clear(name, last_id)
         add_to_total("deleted", count)
         click.echo(f"{name}: {plural(count, 'job')} deleted")
         _suggest(name, with_jobs, "has jobs")

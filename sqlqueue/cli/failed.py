@@ -155,7 +155,7 @@ def show(id: int, with_arguments: bool) -> None:
     if job is None:
         raise Failure(f"there is no failed job {id}")
     arguments = open_queue(needs_app=True).arguments(id) if with_arguments else None
-    record = parts_of(open_queue()).reports.record(id)
+    record = parts_of(open_queue()).admin.reports.record(id)
     task_id = record and record.task_id
     rows = {
         "id": job.id,
@@ -237,7 +237,7 @@ def retry(
         load_jobs(queue)
     parts = parts_of(queue)
     report = RetryReport()
-    failures = FailedJobs(parts.database, parts.changed_retries, _warn, cutoff=cutoff, report=report)
+    failures = FailedJobs(parts.database, parts.admin.changed_retries, _warn, cutoff=cutoff, report=report)
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -289,7 +289,7 @@ def forget(
     _check_selection(ids, filters, everything)
     queue, cutoff = open_with_cutoff(failure_cutoff)
     parts = parts_of(queue)
-    failures = FailedJobs(parts.database, parts.changed_retries, cutoff=cutoff)
+    failures = FailedJobs(parts.database, parts.admin.changed_retries, cutoff=cutoff)
     if dry_run:
         _print_count(_count(failures, ids, filters), "would be deleted")
         return

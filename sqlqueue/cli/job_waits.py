@@ -15,7 +15,7 @@ __all__ = ["explain_unchanged"]
 
 
 def explain_unchanged(queue: Queue, id: int) -> str:
-    job = parts_of(queue).reports.record(id)
+    job = parts_of(queue).admin.reports.record(id)
     reason = why_not_run(id, job)
     if job is None or not job.waits:
         return reason

@@ -154,7 +154,7 @@ def list_jobs(
     state = state or ("all" if search or filters["batch"] or sort == "duration" else "queued")
     wanted = JobFilter(state=state, terms=parse_search(" ".join(map(_quoted, search))), **filters)
     parts = parts_of(_open_with_jobs(needs_app=with_arguments))
-    finder = parts.reports.search()
+    finder = parts.admin.reports.search()
     rows = finder.longest_rows(wanted, limit + 1) if sort == "duration" else finder.newest_rows(wanted, limit + 1)
     found = finder.describe(rows[:limit])
     if as_json:
@@ -259,7 +259,7 @@ def show_keys(queue: str | None, limit: int, as_json: bool) -> None:
     """
     Show the fair keys with the most pending and blocked jobs.
     """
-    search = parts_of(open_queue()).reports.search()
+    search = parts_of(open_queue()).admin.reports.search()
     wanted = JobFilter(queue=queue)
     found = search.read(partial(largest_backlogs, tables=search.tables, limit=limit, queue=wanted.queue))
     if as_json:
@@ -330,7 +330,7 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
             f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed"
         )
     arguments = {"arguments": queue.arguments(id)} if with_arguments else {}
-    result, result_error = parts_of(queue).reports.stored_result(id)
+    result, result_error = parts_of(queue).admin.reports.stored_result(id)
     if as_json:
         fields = _as_json(job, (queue.get(id) or job).state, with_arguments=with_arguments)
         print_json(fields | {"result": result, "result_error": result_error})

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from sqlqueue._model.deliveries.backoff import delay_after
-from sqlqueue._model.faults import OUTAGE_BACKOFF
 from sqlqueue._model.jobs.chunked import ChunkedJob, ItemOutcomes
 from sqlqueue._model.jobs.job import BoundJob, Pushed, PushTarget
 from sqlqueue._model.jobs.messages import BoundMessage
@@ -27,7 +26,7 @@ from ._sender import Sender
 if TYPE_CHECKING:
     from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 
-__all__ = ["OUTAGE_BACKOFF", "Relay", "add_relay"]
+__all__ = ["Destination", "Relay", "add_relay"]
 
 RESERVED_HEADERS = frozenset(("id", "key"))
 MAX_CONNECTIONS = 100

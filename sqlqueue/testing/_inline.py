@@ -28,7 +28,7 @@ from sqlqueue._model.deliveries.endings import LEAVING
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.stored_keys import stored_once_key
 from sqlqueue._model.runs.held_job import HeldJob
-from sqlqueue._producer.pusher import Recipient
+from sqlqueue._producer.routing import Recipient
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import NotTransactional
 

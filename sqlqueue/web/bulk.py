@@ -150,7 +150,7 @@ class _Progress:
 def _applying(
     view: View, action: Action, wanted: JobFilter, report: RetryReport, *, skips_cancelled: bool, skips_sleeps: bool
 ) -> Apply:
-    failures = FailedJobs(view.parts.database, view.parts.changed_retries, cutoff=wanted.before, report=report)
+    failures = FailedJobs(view.parts.database, view.parts.admin.changed_retries, cutoff=wanted.before, report=report)
     counted = view.parameters.get("asleep_at")
     asleep_at = None if counted is None else parse_timestamp(counted, "asleep_at")
     changes: dict[Action, Apply] = {
@@ -168,7 +168,7 @@ def _run(view: View, ids: Sequence[int], asleep_at: datetime | None, *, skips_sl
     """
     if asleep_at is None or not skips_sleeps:
         return sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in ids)
-    end_sleep = partial(view.parts.controls.end_sleep, is_meant=lambda sleep: sleep.started_at <= asleep_at)
+    end_sleep = partial(view.parts.admin.controls.end_sleep, is_meant=lambda sleep: sleep.started_at <= asleep_at)
     return sum(end_sleep(id) or view.queue.run_now(id) for id in ids)
 
 

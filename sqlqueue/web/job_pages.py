@@ -86,10 +86,10 @@ def list_jobs(view: View, wanted: JobFilter, size: int = PAGE_SIZE) -> dict[str,
     if sort == "duration":
         rows = view.attempt("the longest runs", partial(view.search().longest_rows, wanted, size)) or []
     else:
-        for table in view.parts.reports.search().sources(wanted):
+        for table in view.parts.admin.reports.search().sources(wanted):
             merged = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, size + 1))
             rows = _merge_by_id(view, rows, table, wanted, size + 1) if merged is None else merged
-    jobs = view.parts.reports.search().describe(rows[:size])
+    jobs = view.parts.admin.reports.search().describe(rows[:size])
     older = {"before_id": jobs[-1].id} if len(rows) > size else None
     return {"jobs": jobs, "older": older, "sort": sort, "moment": view.parts.database.now()}
 
@@ -100,7 +100,7 @@ def _merge_by_id(
     """
     In a table that is too large to be searched in time, an id or the key of a signal still finds its job.
     """
-    search = view.parts.reports.search(visible_only=True)
+    search = view.parts.admin.reports.search(visible_only=True)
     ids = {id for term in search.with_receivers(wanted).terms for id in term.job_ids}
     return search.merge(rows, table, replace(wanted, among=ids), limit) if ids else rows
 
@@ -134,7 +134,7 @@ def failed_page(view: View) -> Rendering:
         "groups": groups or [],
         "shown_groups": MAX_GROUPS if "groups" in view.parameters else FEW_GROUPS,
         "total": sum(group.count for group in groups) if groups and len(groups) <= MAX_GROUPS else None,
-        "jobs": view.parts.reports.search().describe(rows[:PAGE_SIZE]),
+        "jobs": view.parts.admin.reports.search().describe(rows[:PAGE_SIZE]),
         "older": last and {"before_id": last["id"], "before_time": last["failed_at"].isoformat()},
         "moment": view.parts.database.now(),
         "reasons": list(Reason),
@@ -153,7 +153,7 @@ def job_page(view: View) -> Rendering:
         raise NotFound(
             f"There is no job {id}. It finished without being kept, it was deleted, or its push was not committed."
         )
-    result, result_error = view.parts.reports.stored_result(id) if job.state == "done" else (None, None)
+    result, result_error = view.parts.admin.reports.stored_result(id) if job.state == "done" else (None, None)
     stored_error = _step_with_stored_error(view, job)
     return "job.html", {
         "title": f"Job {id}",

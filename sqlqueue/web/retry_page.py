@@ -59,7 +59,7 @@ def retry_page(view: View, problem: str | None = None) -> Rendering:
     from_step = view.typed.get("from_step") or None
     plan = None
     try:
-        plan = view.parts.changed_retries.check(id, RetryChanges(from_step=from_step))
+        plan = view.parts.admin.changed_retries.check(id, RetryChanges(from_step=from_step))
     except SqlQueueError as error:
         problem = str(error)
     return "retry.html", {
@@ -83,7 +83,7 @@ def retry_with_changes(view: View) -> Rendering | str:
     changes = _changes(view.typed, list(_fields(job, view.parts.registry)))
     failed_at = parse_timestamp(view.parameters.get("failed_at", ""), "failed_at")
     try:
-        retried = view.parts.changed_retries.retry(id, changes, failed_at)
+        retried = view.parts.admin.changed_retries.retry(id, changes, failed_at)
     except SqlQueueError as error:
         if failed_at != job.finished_at:  # what was typed is about other values
             raise

@@ -20,7 +20,7 @@ __all__ = ["run_job", "send_value"]
 def run_job(view: View) -> str:
     id = view.path["id"]
     if (name := view.typed.get("sleep")) is not None:
-        if view.parts.controls.end_sleep(id, lambda sleep: sleep.name == name):
+        if view.parts.admin.controls.end_sleep(id, lambda sleep: sleep.name == name):
             return f"job {id} is due now"
         return f"nothing was changed, because job {id} is not in this sleep any more"
     if view.queue.run_now(id, skip_wait="skip_wait" in view.parameters):

@@ -122,7 +122,7 @@ FAULTS = {
     "a step is not recorded": ("sqlqueue._execution.steps.history.insert_step", insert_nothing, "D1"),
     "a caught error is not stored": ("sqlqueue._execution.steps.errors.StepErrors.note_raised", lambda *arguments: None, "(D1|D2)"),
     "a stale worker writes": ("sqlqueue._execution.steps.history.update_own_row", suppress_staleness, "(C7|D1|D2)"),
-    "a signal wakes no job": ("sqlqueue._producer.pusher.wake_receiver", lambda *arguments: None, "D2"),
+    "a signal wakes no job": ("sqlqueue._producer.signals.wake_receiver", lambda *arguments: None, "D2"),
     "a suspension misses a signal": ("sqlqueue._lifecycle.suspensions.lock_waits", all_still_wait, "D2"),
     "a join wakes no job": ("sqlqueue._lifecycle.batches.wake_parents", lambda *arguments: None, "D2"),
     "a timeout passes for a signal": ("sqlqueue._features.steps.signals.TIMED_OUT", "sent", "D2"),

@@ -394,12 +394,12 @@ def acquire_slot(connection, tables, delivery, limit):
 
 def consumer_of(queue: Queue) -> Consumer:
     """What serves `queue.claim()`. Each worker has its own."""
-    return queue._deliveries.consumer
+    return parts_of(queue).admin.deliveries.consumer
 
 
 def set_clock(queue: Queue, clock: Callable[[], float]) -> None:
     """Give `queue.claim()` and its kin another monotonic clock."""
-    queue._deliveries.reset(clock)
+    parts_of(queue).admin.deliveries.reset(clock)
 
 
 def own_database(queue: Queue) -> QueueDatabase:

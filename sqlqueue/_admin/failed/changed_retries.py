@@ -20,7 +20,7 @@ from sqlqueue._model.arguments.encryption import KEYED_PREFIX
 from sqlqueue._model.arguments.serialization import shown_name
 from sqlqueue._model.jobs.options import check_queue_name
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._producer.pusher import writing_arguments
+from sqlqueue._producer.routing import writing_arguments
 from sqlqueue.errors import OptionError, StepError
 
 from .argument_changes import changed_payload

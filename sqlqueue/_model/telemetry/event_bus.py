@@ -10,17 +10,21 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from sqlqueue import events
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
+from sqlqueue._model.lazy_modules import LazyModule
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.held_job import Progress
 from sqlqueue._model.text.failure import MAX_CHAIN_LENGTH, Failure, one_line
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import RegistrationError
-from sqlqueue.events import Event
+
+if TYPE_CHECKING:
+    from sqlqueue import events
+else:
+    events = LazyModule("sqlqueue.events")
 
 __all__ = ["Listeners", "ShardListeners", "complain", "plain_function"]
 
@@ -28,8 +32,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 Listener = Callable[[Any], object]
 SLOW_LISTENER_SECONDS = 1.0
-EVENT_CLASSES = [getattr(events, name) for name in events.__all__]
-KINDS = tuple(kind for kind in EVENT_CLASSES if not kind.__subclasses__())
 
 
 class Listeners:
@@ -38,7 +40,7 @@ class Listeners:
     """
 
     def __init__(self) -> None:
-        self.kinds: dict[type[Event], tuple[Listener, ...]] = {}
+        self.kinds: dict[type[events.Event], tuple[Listener, ...]] = {}
         """Empty as long as nobody listens."""
         self._guard = threading.Lock()
 
@@ -48,7 +50,7 @@ class Listeners:
         """
         wanted = {subclass for kind in kinds for subclass in _leaf_classes(kind)}
         with self._guard:
-            current = {kind: self.kinds.get(kind, ()) for kind in KINDS if kind in wanted}
+            current = {kind: self.kinds.get(kind, ()) for kind in wanted}
             added = {kind: (*known, listener) for kind, known in current.items() if listener not in known}
             self.kinds = self.kinds | added
 
@@ -61,7 +63,13 @@ class Listeners:
             self.kinds = {kind: known for kind, known in left.items() if known}
 
     def emit(
-        self, kind: type[Event], delivery: Delivery | None = None, /, *, failure: Failure | None = None, **fields: Any
+        self,
+        kind: type[events.Event],
+        delivery: Delivery | None = None,
+        /,
+        *,
+        failure: Failure | None = None,
+        **fields: Any,
     ) -> None:
         """
         Make an event and call its listeners, in the order in which they were registered.
@@ -145,7 +153,7 @@ class ShardListeners(Listeners):
         self.__dict__ = vars(listeners)  # shared, so that a listener that is added to one is added to all
         self._shard = shard
 
-    def emit(self, kind: type[Event], delivery: Delivery | None = None, /, **fields: Any) -> None:
+    def emit(self, kind: type[events.Event], delivery: Delivery | None = None, /, **fields: Any) -> None:
         super().emit(kind, delivery, shard=self._shard, **fields)
 
 
@@ -200,8 +208,11 @@ def name_of(function: object) -> str:
     return str(getattr(function, "__qualname__", None) or type(function).__qualname__)
 
 
-def _leaf_classes(kind: Any) -> list[type[Event]]:
-    if not (isinstance(kind, type) and issubclass(kind, Event)):
+def _leaf_classes(kind: Any) -> list[type[events.Event]]:
+    if not (isinstance(kind, type) and issubclass(kind, events.Event)):
         given = kind.__name__ if isinstance(kind, type) else type_name(kind)
         raise RegistrationError(f"a listener must be registered for event classes of sqlqueue.events, got {given}")
-    return [subclass for subclass in KINDS if issubclass(subclass, kind)]
+    # An application's own subclass of an event must not make that one a base class.
+    classes = [getattr(events, name) for name in events.__all__]
+    bases = {known.__base__ for known in classes}
+    return [known for known in classes if issubclass(known, kind) and known not in bases]

@@ -1,0 +1,24 @@
+"""
+Deleting a job in the caller's transaction.
+"""
+
+from __future__ import annotations
+
+from sqlqueue._lifecycle.deleting import delete_job
+from sqlqueue._model.session_types import AnySession
+
+from .routing import Router, writing_arguments
+
+__all__ = ["delete"]
+
+
+def delete(router: Router, session: AnySession, wanted: int | str, shard: str | None) -> bool:
+    """
+    Remove a job that is not leased, by its id or its stored unique key.
+    """
+    router = router.routed(session, "delete", [shard])
+    if (recipient := router.recipient(session)) is not None:
+        return recipient.delete(session, wanted, router.shard)
+    connection = router.connection(session, "delete")
+    with writing_arguments(connection):
+        return delete_job(connection, router.tables, router.registry, wanted)

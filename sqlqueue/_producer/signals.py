@@ -1,0 +1,95 @@
+"""
+Sending signals and posting to mailboxes in the caller's transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import timedelta
+
+import sqlalchemy as sa
+from sqlalchemy.orm import scoped_session
+
+from sqlqueue._database import database_of
+from sqlqueue._database.versions import require_v4
+from sqlqueue._features.steps.mailboxes import post_value
+from sqlqueue._features.steps.signals import Answer, send_signal
+from sqlqueue._lifecycle.suspensions import wake_receiver
+from sqlqueue._model.arguments.models import write_with_models
+from sqlqueue._model.arguments.serialization import read_value
+from sqlqueue._model.deliveries.backoff import seconds
+from sqlqueue._model.runs.steps import check_step_name
+from sqlqueue._model.session_types import AnySession
+from sqlqueue.errors import ArgumentError
+
+from .after_commit import (
+    UNCOMMITTED_SIGNAL,
+    follow_transaction,
+)
+from .routing import Router, writing_arguments
+
+__all__ = ["post", "signal"]
+
+MAX_SIGNAL_BYTES = 64 * 1024
+
+
+def signal(router: Router, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> Answer:
+    """
+    See `Queue.signal`.
+    """
+    router = router.routed(session, "signal")
+    key = check_step_name(key, "key")
+    keep = seconds(expire_after, "expire_after")
+    text = _encode_signal(value)
+    if (recipient := router.recipient(session)) is not None:
+        return recipient.signal(session, key, read_value(text, "value"), router.shard)
+    return _send(router, session, "signal", lambda connection: send_signal(connection, router.tables, key, text, keep))
+
+
+def post(router: Router, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> None:
+    """
+    See `Queue.post`.
+    """
+
+    def store(connection: sa.Connection) -> tuple[Answer, int | None]:
+        return "accepted", post_value(connection, router.tables, key, text, keep)
+
+    router = router.routed(session, "post")
+    key = check_step_name(key, "key")
+    keep = seconds(expire_after, "expire_after")
+    text = _encode_signal(value)
+    if (recipient := router.recipient(session)) is not None:
+        recipient.post(session, key, read_value(text, "value"), router.shard)
+    else:
+        _send(router, session, "post", store)
+
+
+def _send(
+    router: Router, session: AnySession, method: str, store: Callable[[sa.Connection], tuple[Answer, int | None]]
+) -> Answer:
+    """
+    Store a signal or a mailbox's value, and wake the job that `store` returns.
+    """
+    if isinstance(session, scoped_session):
+        session = session()
+    connection = router.connection(session, method)
+    database = database_of(connection.dialect)
+    with writing_arguments(connection):
+        database.lock_for_writing(connection, router.tables)
+        require_v4(connection, router.tables, f"queue.{method}()")
+        answer, job_id = store(connection)
+        queue = None if job_id is None else wake_receiver(connection, router.tables, job_id)
+    if answer == "accepted":
+        opened = follow_transaction(session, connection, router.tables, database.wakes_by_push(connection))
+        if opened is not None:
+            opened.add(method, warning=UNCOMMITTED_SIGNAL)
+            if queue is not None:
+                router.local_wakeups.add_to(opened, {queue})
+    return answer
+
+
+def _encode_signal(value: object) -> str:
+    text = write_with_models(value, "value")
+    if len(text) > MAX_SIGNAL_BYTES:
+        raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
+    return text

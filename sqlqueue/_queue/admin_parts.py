@@ -1,0 +1,46 @@
+"""
+The parts of a queue that a push does not need. They are imported and built on first use.
+"""
+
+from __future__ import annotations
+
+from sqlqueue._admin.batches import Batches
+from sqlqueue._admin.controls import Controls
+from sqlqueue._admin.failed.changed_retries import ChangedRetries
+from sqlqueue._admin.failed.failed_jobs import FailedJobs
+from sqlqueue._admin.finished_jobs import FinishedJobs
+from sqlqueue._admin.reports import Reports
+from sqlqueue._admin.results import Results
+from sqlqueue._consumer.deliveries import Deliveries
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._schedules.declared import DeclaredSchedules
+from sqlqueue._schedules.schedules import Schedules
+
+__all__ = ["AdminParts"]
+
+
+class AdminParts:
+    """
+    Reports, administration and claims by hand. Each shard has its own.
+    """
+
+    def __init__(
+        self,
+        database: QueueDatabase,
+        registry: Registry,
+        listeners: Listeners,
+        pusher: Pusher,
+        declared: DeclaredSchedules,
+    ) -> None:
+        self.deliveries = Deliveries(database, registry, listeners)
+        self.reports = Reports(database, registry)
+        self.controls = Controls(database, registry, self.deliveries.follow_up)
+        self.changed_retries = ChangedRetries(database, registry, pusher.max_payload)
+        self.failed = FailedJobs(database, self.changed_retries)
+        self.finished = FinishedJobs(self.reports)
+        self.results = Results(database, registry)
+        self.batches = Batches(database, pusher, self.results)
+        self.schedules = Schedules(database, registry, pusher, declared)

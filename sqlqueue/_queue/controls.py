@@ -1,0 +1,82 @@
+"""
+The methods of `Queue` that pause and clear queues, cancel jobs and restart workers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from .parts import HasParts
+
+__all__ = ["ControlMethods"]
+
+
+class ControlMethods(HasParts):
+    def clear(self, queue: str) -> int:
+        """
+        Delete the jobs of a queue, except those that a worker has claimed or that have begun their steps. Returns how
+        many were deleted.
+        """
+        return self._parts.admin.controls.clear(queue)
+
+    def pause(self, queue: str) -> None:
+        """
+        Stop all workers from claiming a queue's jobs, within two seconds. Running jobs are not interrupted.
+        """
+        self._parts.admin.controls.pause(queue)
+
+    def resume(self, queue: str) -> bool:
+        """
+        Resume a paused queue. Returns False if it is not paused.
+        """
+        return self._parts.admin.controls.resume(queue)
+
+    def paused(self) -> list[str]:
+        """
+        The names of the paused queues.
+        """
+        return self._parts.admin.controls.paused()
+
+    def cancel(self, id: int, *, children: bool = False) -> bool:
+        """
+        Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is
+        none with this id.
+
+        If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is
+        cancelled. A plain handler keeps running until it checks, and its outcome is not written. An isolated job is
+        killed.
+
+        Args:
+            children: also cancel the children of its joins, at any depth, even if the job has already failed or was
+                cancelled. The result then says whether any job was cancelled.
+
+        Raises:
+            LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.
+        """
+        return self._parts.admin.controls.cancel_tree(id) if children else self._parts.admin.controls.cancel(id)
+
+    async def cancel_async(self, id: int, *, children: bool = False) -> bool:
+        """
+        `cancel` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.cancel, id, children=children)
+
+    def run_now(self, id: int, *, skip_wait: bool = False) -> bool:
+        """
+        Make a delayed or retrying job due now. This also ends the backoff of a step.
+
+        Returns False, and changes nothing, if the job is in another state, or if it waits in its handler for a signal,
+        a mailbox, its children or the end of a sleep. `lookup(id).why_waiting` says which.
+
+        Args:
+            skip_wait: also end the sleeps that the job is in. Its later sleeps last as long as usual.
+        """
+        return self._parts.admin.controls.run_now(id, skip_wait=skip_wait)
+
+    def restart_workers(self) -> None:
+        """
+        Stop all workers gracefully, so that systemd or Docker restarts them.
+
+        Workers embedded in other programs keep running.
+        """
+        self._parts.admin.controls.restart_workers()

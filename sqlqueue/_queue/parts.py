@@ -1,0 +1,66 @@
+"""
+The parts that do the work of a queue's methods.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.lazy_modules import LazyModule
+from sqlqueue._model.telemetry.event_bus import Listeners
+from sqlqueue._producer.pusher import Pusher
+from sqlqueue._schedules.declared import DeclaredSchedules
+
+if TYPE_CHECKING:
+    from sqlqueue._queue import admin_parts
+    from sqlqueue.testing import Death
+
+    from . import Queue
+else:
+    admin_parts = LazyModule("sqlqueue._queue.admin_parts")
+
+__all__ = ["HasParts", "QueueParts"]
+
+
+@dataclass(frozen=True)
+class QueueParts:
+    """
+    The parts of a queue that workers, the command line, the dashboard and the testing kit use.
+    """
+
+    database: QueueDatabase
+    registry: Registry
+    listeners: Listeners
+    pusher: Pusher
+    schedules: DeclaredSchedules
+    keep_failed: float | None
+    root: Queue
+    """The whole queue, if this is a shard."""
+    shards: Mapping[str, Queue] = field(default_factory=dict)
+    """Empty for a shard, as for a queue without any."""
+    deaths: list[Death] = field(default_factory=list)
+    """The simulated deaths of open `worker_dies` blocks. A queue and its shards share the list."""
+
+    @cached_property
+    def admin(self) -> admin_parts.AdminParts:
+        built = admin_parts.AdminParts(self.database, self.registry, self.listeners, self.pusher, self.schedules)
+        # Threads that race all get the first one. `cached_property` has no lock since Python 3.12.
+        first: admin_parts.AdminParts = vars(self).setdefault("admin", built)
+        return first
+
+
+class HasParts:
+    """
+    The attributes that all groups of `Queue`'s methods use.
+    """
+
+    _parts: QueueParts
+    _database: QueueDatabase
+    _registry: Registry
+    _listeners: Listeners
+    _pusher: Pusher

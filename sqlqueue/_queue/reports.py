@@ -1,0 +1,201 @@
+"""
+The methods of `Queue` that count jobs and look them up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime, timedelta
+from typing import Any
+
+import sqlqueue
+from sqlqueue._model.arguments.json_codecs import JSON
+from sqlqueue._model.jobs.options import (
+    Key,
+)
+
+from .parts import HasParts
+
+__all__ = ["ReportMethods"]
+
+
+class ReportMethods(HasParts):
+    def stats(self, limit: int | None = None) -> list[sqlqueue.QueueStats]:
+        """
+        Count the jobs of each non-empty queue, sorted by queue name.
+
+        Args:
+            limit: stop counting there. A figure that equals the limit means "this many or more". Without a limit the
+                figures are exact, and the whole table is read.
+
+        Raises:
+            OptionError: not an integer of at least 1.
+        """
+        return self._parts.admin.reports.stats(limit)
+
+    async def stats_async(self, limit: int | None = None) -> list[sqlqueue.QueueStats]:
+        """
+        `stats` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.stats, limit)
+
+    def get(self, id: int) -> sqlqueue.JobInfo | None:
+        """
+        One queued job, with its progress and a coarse state. None if it has ended: `lookup` finds those too.
+
+        Example:
+            `queue.get(pushed.id).progress.percent`
+        """
+        return self._parts.admin.reports.get(id)
+
+    async def get_async(self, id: int) -> sqlqueue.JobInfo | None:
+        """
+        `get` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.get, id)
+
+    def lookup(self, id: int) -> sqlqueue.JobRecord | None:
+        """
+        Look up a job in any state: its times, the errors of its attempts, and why it is waiting.
+
+        None if it finished without `keep`, its record has expired, or its push is not committed.
+        """
+        return self._parts.admin.reports.lookup(id)
+
+    async def lookup_async(self, id: int) -> sqlqueue.JobRecord | None:
+        """
+        `lookup` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.lookup, id)
+
+    def result(self, id: int, *, wait: float | timedelta = 0) -> Any:
+        """
+        What a job with `keep` has returned, restored from its return annotation.
+
+        Plain JSON values if this process lacks its code.
+
+        Args:
+            wait: how long to wait for the job to finish. Commit its push first.
+
+        Raises:
+            JobNotFinished: it is still queued after that time.
+            JobHasFailed: it is in the failed table.
+            JobNotFound: it finished without `keep`, its record has expired, or its push is not committed.
+            ResultNotKept: it was discarded or skipped, its return value could not be stored or restored, or it is a
+                task of Celery or Dramatiq, whose library has the result.
+        """
+        return self._parts.admin.results.get(id, wait)
+
+    async def result_async(self, id: int, *, wait: float | timedelta = 0) -> Any:
+        """
+        `result` without blocking the event loop.
+        """
+        return await self._parts.admin.results.get_async(id, wait)
+
+    def job_stats(self, *, since: datetime | None = None, queue: str | None = None) -> list[sqlqueue.JobStats]:
+        """
+        Runs, failures, run times and wait times by job name, the slowest first.
+
+        Workers report them every ten seconds. `keep` is not required.
+
+        Args:
+            since: rounded down to five minutes. The default is an hour ago. Two days are kept.
+            queue: only jobs of this queue.
+        """
+        return self._parts.admin.reports.job_stats(since, queue)
+
+    def arguments(self, id: int) -> dict[str, JSON] | None:
+        """
+        The arguments of a job that is queued, failed or kept, as JSON values. None if there is no such job.
+
+        `Sensitive` arguments are replaced by `"(sensitive)"`.
+
+        Raises:
+            UnknownJob: the job is not registered in this process, which cannot tell which arguments are sensitive.
+        """
+        self._registry.import_all()
+        return self._parts.admin.reports.arguments(id)
+
+    def find(
+        self,
+        *,
+        queue: str | None = None,
+        name: str | None = None,
+        state: str | None = None,
+        key: str | Key | None = None,
+        limit: int = 50,
+    ) -> list[sqlqueue.JobInfo]:
+        """
+        Queued jobs, running ones included, the newest first.
+
+        Args:
+            queue: only jobs of this queue.
+            name: only jobs with this name.
+            state: `"pending"`, `"running"`, `"delayed"`, `"retrying"` or `"blocked"`; `"waiting"` for all that no
+                worker has, or `"abandoned"` if their worker has died.
+            key: only the job that holds this unique key.
+            limit: how many to return.
+        """
+        return self._parts.admin.reports.find(queue=queue, name=name, state=state, key=key, limit=limit)
+
+    def search(
+        self, text: str, /, *, state: str = "all", batch: int | None = None, limit: int = 50
+    ) -> list[sqlqueue.JobRecord]:
+        """
+        Search queued, failed and kept jobs as the dashboard does, the newest first. It may read whole tables.
+
+        Args:
+            text: words that must all match. A word is the id of a job or of a task, a part of a name, the key of a
+                signal, a mailbox or `ordered_by`, the value of an argument, or `name=value`. Sensitive arguments of
+                registered jobs are not searched.
+            state: only jobs in this state, or in the group `"queued"` or `"finished"`.
+            batch: only members of this batch, such as the children of a join.
+            limit: how many to return.
+
+        Example:
+            `queue.search("receipt order_id=4711")`
+        """
+        self._registry.import_all()
+        return self._parts.admin.reports.matching(text, state, batch, limit)
+
+    async def search_async(
+        self, text: str, /, *, state: str = "all", batch: int | None = None, limit: int = 50
+    ) -> list[sqlqueue.JobRecord]:
+        """
+        `search` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.search, text, state=state, batch=batch, limit=limit)
+
+    def untaken_signals(self, limit: int = 50) -> list[sqlqueue.SignalInfo]:
+        """
+        The signals that were accepted and that no job has taken, the oldest first.
+
+        Their job may have failed, or may never have existed.
+        """
+        return self._parts.admin.reports.untaken_signals(limit)
+
+    def workers(self) -> list[sqlqueue.WorkerInfo]:
+        """
+        The workers that run on all hosts, the oldest first.
+
+        A worker that was killed stays in the list for ten minutes. Its `heartbeat` is old.
+        """
+        return self._parts.admin.reports.workers()
+
+    def pending(self, queue: str | None = None) -> int:
+        """
+        How many jobs could be claimed now.
+        """
+        return self._parts.admin.reports.pending(queue)
+
+    def size(self, queue: str) -> int:
+        """
+        How many jobs of a queue are pending, delayed, retrying or blocked.
+        """
+        return self._parts.admin.reports.size(queue)
+
+    def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
+        """
+        Wait until no job is queued, in whichever state. Returns False if there still is one after `timeout` seconds.
+        """
+        return self._parts.admin.reports.wait_empty(timeout, queue)
