@@ -18,7 +18,7 @@ from sqlqueue._model.arguments.serialization import RESERVED, from_json
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.findings import Fault
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, fail_if_too_late
-from sqlqueue._model.faults import RETRY_DELAY, fault_of, retry_for_free
+from sqlqueue._model.faults import RETRY_DELAY, count_free_retry, fault_of, retry_for_free
 from sqlqueue._model.jobs.chunked import significant_headers
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
@@ -208,6 +208,7 @@ class _ChunkRun:
             why = "it was discarded" if error.failure is None else one_line(error.failure.last_error)
             outcomes = retry_for_free(self._registry, waiting, Fault.UNKNOWN, why, delay=error.asked_delay)
             for job, outcome in zip(waiting, outcomes, strict=True):
+                count_free_retry([job], outcome)
                 self._end(job, outcome)
 
     def _runs(self, jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:

@@ -8,12 +8,13 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, NoReturn, Protocol
 
 from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.errors import is_lack_of_connection
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.finished.recording import encode_result
 from sqlqueue._lifecycle.in_handler import complete_in_handler
@@ -21,11 +22,13 @@ from sqlqueue._model.arguments.encryption import MissingKey, TamperedValue
 from sqlqueue._model.arguments.serialization import RESERVED, to_json
 from sqlqueue._model.arguments.signature import Signature
 from sqlqueue._model.arguments.task_payloads import task_entry
-from sqlqueue._model.deliveries.outcomes import RETURNED, Discard, Release
+from sqlqueue._model.deliveries.findings import Fault
+from sqlqueue._model.deliveries.outcomes import COMMITTED, DONE, RETURNED, Discard, Outcome, Release
 from sqlqueue._model.faults import blame, judge_undecrypted
 from sqlqueue._model.jobs.chunked import ChunkedJob, ItemOutcomes
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.tasks import Interrupted, Task
+from sqlqueue._model.logs import log
 from sqlqueue._model.runs.collaborators import BlockingCaller
 from sqlqueue._model.runs.context import CallNext, JobContext, Layer, context_of, make_current
 from sqlqueue._model.runs.halting import Halted
@@ -33,6 +36,7 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.runs.middleware import raise_grouped_outcome, raise_outcome, wrap
 from sqlqueue._model.telemetry import tracing
+from sqlqueue._model.text.failure import chain
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue._producer.run_sessions import sessions_of
 from sqlqueue.errors import JobTimeout
@@ -42,16 +46,7 @@ from sqlqueue.middleware.keys import free_key_at_start
 from .async_handlers.adapters import LoopInThread, adapted
 from .async_handlers.event_loop import HandlerLoop
 from .async_handlers.greenlets import GREENLET_CALLS, await_only, greenlet_spawn
-from .judging import (
-    COMMITTED_IN_TIME,
-    RETURNED_IN_TIME,
-    CallResult,
-    Raised,
-    Refused,
-    Returned,
-    blame_connection,
-    lacked_connection,
-)
+from .judging import Origin, Raised, deciding_error, error_of_cut_off
 from .run_writes import raise_if_halted
 from .steps.own_sessions import OwnSessions
 from .steps.runner import RunSteps
@@ -94,10 +89,12 @@ class HandlerCall:
     steps: RunSteps | None = None
     _sessions: OwnSessions | None = None
 
-    # What has happened, for the `CallResult`, which documents it.
-    _refused: Refused | None = None
+    lacked_connection = False
+    """Its last error says that no database connection was available."""
+    _refusal: Outcome | None = None
+    """The handler was not allowed to start. Nothing that middleware does afterwards changes this outcome."""
+    _origin = Origin.SURROUNDINGS
     _has_begun = False
-    _has_raised = False
     _is_committed = False
 
     def __init__(self, app: Application, run: HandlerRun, timeouts: Timeouts) -> None:
@@ -110,7 +107,7 @@ class HandlerCall:
         self._options = app.registry.handler_options(delivery.name)
         self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
-        self._jobs: Sequence[HeldJob] = [run.held]
+        self.jobs: Sequence[HeldJob] = [run.held]
 
     # --- before the call
 
@@ -134,7 +131,7 @@ class HandlerCall:
 
         if isinstance(job, ChunkedJob):
             run.arguments = self._prepare_chunk(job)
-            frees_key = any(held.delivery.until_started for held in self._jobs)
+            frees_key = any(held.delivery.until_started for held in self.jobs)
         else:
             run.arguments = signature.decode(self._payloads()[0] if RESERVED in delivery.payload else delivery.payload)
             run.signature = signature
@@ -176,8 +173,8 @@ class HandlerCall:
         """
         Extend the call to all jobs of the chunk. Returns the handler's arguments.
         """
-        self._jobs = self.run.members or self._jobs
-        self.run.members = self._jobs
+        self.jobs = self.run.members or self.jobs
+        self.run.members = self.jobs
         self._chunked = job
         self._timeout = self._options.timeout  # a push by name may have had its own
         return job.decode_items(self._payloads())
@@ -187,9 +184,9 @@ class HandlerCall:
         The decrypted payloads. A job of a chunk that cannot be decrypted has a call of its own.
         """
         try:
-            return [self._registry.keyring.decrypt(held.delivery.payload) for held in self._jobs]
+            return [self._registry.keyring.decrypt(held.delivery.payload) for held in self.jobs]
         except (MissingKey, TamperedValue) as error:
-            self._refused = Refused(judge_undecrypted(self._held, error))
+            self._refusal = judge_undecrypted(self._held, error)
             raise
 
     def _layers(self) -> tuple[Layer, ...]:
@@ -222,23 +219,23 @@ class HandlerCall:
         """
         Check again that the jobs may start, because middleware may have waited for a long time.
         """
-        if not all(held.may_start for held in self._jobs):
+        if not all(held.may_start for held in self.jobs):
             self._refuse()
         return call()
 
     def _begin(self) -> None:
-        for held in self._jobs:
+        for held in self.jobs:
             if not held.begin():
                 self._refuse()
         self._has_begun = True
-        for held in self._jobs:
+        for held in self.jobs:
             if held.delivery.batch is not None:
                 held.learn(has_started=True)
         if self.run.host.is_child:
             self.run.host.report_state()
 
     def _refuse(self) -> NoReturn:
-        self._refused = Refused(RETURNED)
+        self._refusal = RETURNED
         raise Release  # middleware does not count this as a failure
 
     def _call(self, handler: Callable[..., Any]) -> Any:
@@ -283,7 +280,7 @@ class HandlerCall:
         """
         Note whose error it is, and raise what middleware should see instead, if anything.
         """
-        self._has_raised = not issubclass(type(error), harmless)
+        self._origin = Origin.SURROUNDINGS if issubclass(type(error), harmless) else Origin.HANDLER
         self._excuse_lack_of_connection(error)
         if self.steps is not None:
             self.steps.handler_ended(error)
@@ -315,13 +312,13 @@ class HandlerCall:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
-        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, jobs=self._jobs)
+        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, jobs=self.jobs)
         try:
             result = in_session(self._database, self.run, kind, work, complete)
         except BaseException as error:
             if self.run.has_advanced:  # a long job may meet any number of conflicts
                 self._held.learn(free_retries=0)
-            self.run.fault = blame(self._registry, self._jobs, self.run.fault)  # before middleware judges the error
+            self.run.fault = blame(self._registry, self.jobs, self.run.fault)  # before middleware judges the error
             self._excuse_lack_of_connection(error)
             raise
         finally:  # only now: listeners of the session may enqueue at its last flush
@@ -334,10 +331,12 @@ class HandlerCall:
         Set `run.fault` if the run got no connection, so that middleware does not count the error against the job.
         """
         run = self.run
-        if lacked_connection(error):
-            run.fault = blame_connection(
-                self._registry, self._jobs, run.fault, has_begun=self._has_begun, has_advanced=run.has_advanced
-            )
+        self.lacked_connection = any(map(is_lack_of_connection, chain(error)))
+        if not self.lacked_connection or run.fault in (Fault.CONFLICT, Fault.FAILOVER):
+            return
+        if run.has_advanced:
+            self._held.learn(free_retries=0)
+        run.fault = blame(self._registry, self.jobs, Fault.NO_CONNECTION) if self._has_begun else Fault.QUEUE
 
     def _checked(self, result: Any) -> Any:
         """
@@ -386,9 +385,9 @@ class HandlerCall:
 
     # --- after the call
 
-    def close(self, error: BaseException | None, *, is_cut_off: bool) -> CallResult:
+    def close(self, error: BaseException | None, *, is_cut_off: bool) -> Outcome | Raised:
         """
-        Release what the call has held, and return what has happened.
+        Release what the call has held. Returns the outcome, or the error that has to be judged.
 
         Args:
             error: what the preparation, the handler or a middleware has raised.
@@ -406,32 +405,25 @@ class HandlerCall:
             self.steps = None
         if run.sessions is not None:
             error = run.sessions.checked_ending(error)
-        if self._refused is not None:
-            return self._refused
-        if error is None and run.halted_by is None:
-            if run.watch is not None and run.watch.fired:
-                return Returned(self._is_committed, timed_out=True)
-            return COMMITTED_IN_TIME if self._is_committed else RETURNED_IN_TIME
-        result = Raised(
-            registry=self._registry,
-            jobs=self._jobs,
-            error=error,
-            halted_by=run.halted_by,
-            is_halt_final=run.is_halt_final,
-            advice=advice,
-            failed_steps=failed_steps,
-            fault=run.fault,
-            has_begun=self._has_begun,
-            has_raised=self._has_raised,
-            has_advanced=run.has_advanced,
-            is_committed=self._is_committed,
-            is_cut_off=is_cut_off,
-            is_sensitive=run.is_sensitive,
-            timed_out=run.timed_out,
-        )
-        if self._held.report.started is not None and result.deciding_error is not None:
-            self._note_end()
-        return result
+        if self._refusal is not None:
+            return self._refusal
+        timed_out = run.watch is not None and run.watch.fired
+        if is_cut_off and not (timed_out or self._is_committed):
+            error = error_of_cut_off(self._held, self._options)
+        elif run.halted_by is not None:
+            error = deciding_error(run, error)
+            self._origin = Origin.FINAL_HALT if run.is_halt_final else Origin.SURROUNDINGS
+
+        if error is not None and not self._is_committed:
+            self._excuse_lack_of_connection(error)  # again, because this may be an error of middleware
+            if self._held.report.started is not None:
+                self._note_end()
+            return Raised(error, self._origin, run.fault, advice, failed_steps, run.is_sensitive)
+        if error is not None:
+            text = "job %d (%s) is done; then its middleware raised %s"
+            log.warning(text, *self._held.label, type(error).__name__, job=run.delivery)
+        outcome = COMMITTED if self._is_committed else DONE
+        return replace(outcome, timed_out=True) if timed_out else outcome
 
     def _note_end(self, value: object = None) -> None:
         """

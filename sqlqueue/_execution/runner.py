@@ -2,8 +2,8 @@
 From one delivery to one outcome, in three steps:
 
 1. Prepare: find the job, restore its arguments, and wrap its handler in middleware (`handler_call.py`).
-2. Call it. What has happened is then collected in one immutable `CallResult`.
-3. Judge that result (`judging.py`).
+2. Call it. If it returns, the job is done.
+3. Otherwise judge what it has raised (`judging.py`).
 
 `run_delivery` does this in the caller's thread, and `run_delivery_async` does it for an async job on an event loop.
 """
@@ -21,7 +21,7 @@ from sqlalchemy import Pool, event
 from sqlqueue._database.connections.invalidation import release_locks
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, cause_of
 from sqlqueue._model.deliveries.own_headers import CHECKPOINT
-from sqlqueue._model.faults import SETUP_RETRY_DELAY
+from sqlqueue._model.faults import SETUP_RETRY_DELAY, count_free_retry
 from sqlqueue._model.runs.collaborators import BlockingCaller
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.telemetry.tracing import REPORT_SECONDS
@@ -32,7 +32,7 @@ from .async_handlers.greenlets import greenlet_spawn
 from .async_handlers.lifespan import Lifespan
 from .checkpoints import load_cursor
 from .handler_call import Application, HandlerCall
-from .judging import Raised, judge
+from .judging import judge
 from .time_limits.timeouts import Timeouts
 from .transactions.transactional import InSession, run_in_session
 
@@ -74,8 +74,8 @@ def run_delivery(
         finally:
             del handler  # it holds the arguments, and a traceback may keep this frame alive
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
-        return variables.run(_conclude, call, error, caught)
-    return variables.run(_conclude, call, None, caught)
+        return variables.run(_conclude, app, call, error, caught)
+    return variables.run(_conclude, app, call, None, caught)
 
 
 async def run_delivery_async(
@@ -119,12 +119,13 @@ async def run_delivery_async(
                 await greenlet_spawn(run.sessions.close)
     except BaseException as error:  # a SystemExit would end the loop
         is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
-        ended(_conclude(call, error, caught, is_cut_off=is_cut_off))
+        ended(_conclude(app, call, error, caught, is_cut_off=is_cut_off))
     else:
-        ended(_conclude(call, None, caught))
+        ended(_conclude(app, call, None, caught))
 
 
 def _conclude(
+    app: Application,
     call: HandlerCall,
     error: BaseException | None,
     caught: Callable[[BaseException], None] | None,
@@ -135,18 +136,20 @@ def _conclude(
     Judge a call that has ended, and pass its error on to `caught`, the tracer and the log.
     """
     result = call.close(error, is_cut_off=is_cut_off)
-    if type(result) is not Raised or result.deciding_error is None:
-        outcome = judge(result)
-        return outcome if call.trace is None else call.trace.end(outcome)
+    if isinstance(result, Outcome):
+        return result if call.trace is None else call.trace.end(result)
 
     run = call.run
-    cause = cause_of(result.deciding_error)
+    cause = cause_of(result.error)
     if caught is not None:
         caught(cause)
-    outcome = judge(result)
+    outcome = judge(app.registry, call.jobs, result)
+    count_free_retry(call.jobs, outcome)
+    if run.timed_out or call.lacked_connection:
+        outcome = replace(outcome, timed_out=run.timed_out, lacked_connection=call.lacked_connection)
     if call.trace is not None:
         # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
-        is_shown = len(result.jobs) == 1 and not run.held.lost
+        is_shown = len(call.jobs) == 1 and not run.held.lost
         if is_shown and outcome.timed_out:  # the worker would report the failure again if it killed the child meanwhile
             run.host.postpone_kill(REPORT_SECONDS)
         if run.is_sensitive:  # a step in another thread may have made it so, outside of the trace

@@ -26,6 +26,7 @@ __all__ = [
     "RETRY_DELAY",
     "SETUP_RETRY_DELAY",
     "blame",
+    "count_free_retry",
     "fault_of",
     "judge_undecrypted",
     "refuse",
@@ -114,13 +115,10 @@ def retry_for_free(
     if fault is Fault.QUEUE:
         note = f"again in {RETRY_DELAY:g} s, there was no transaction for it: {why}"
         return [Outcome(Status.RETRYING, RETRY_DELAY, note=note)] * len(jobs)
-    for job in jobs:
-        job.learn(free_retries=job.findings.free_retries + 1)
-        job.note(wait_reason=WAIT_REASONS[fault])
     if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
         delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
-        count = max(job.findings.free_retries for job in jobs)
+        count = max(job.findings.free_retries for job in jobs) + 1
         policy = RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name)
         delay = delay_after(policy, count)
         if fault is Fault.CONFLICT:
@@ -130,8 +128,18 @@ def retry_for_free(
         # A job must not miss its deadline for a fault that is not its own.
         pause = 0.0 if job.delivery.expires_within(delay) else delay
         note = f"again in {pause:.1f} s without using an attempt, after a {WAIT_REASONS[fault]}: {why}"
-        outcomes.append(Outcome(Status.RETRYING, pause, note=note))
+        outcomes.append(Outcome(Status.RETRYING, pause, note=note, excuse=fault))
     return outcomes
+
+
+def count_free_retry(jobs: Sequence[HeldJob], outcome: Outcome) -> None:
+    """
+    Count the outcome against the free retries of its jobs, if it uses one.
+    """
+    if outcome.excuse is not None:
+        for job in jobs:
+            job.learn(free_retries=job.findings.free_retries + 1)
+            job.note(wait_reason=WAIT_REASONS[outcome.excuse])
 
 
 def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcome:

@@ -14,9 +14,11 @@ from sqlqueue._model.text.wording import duration_text
 
 from .backoff import MAX_DURATION, read_delay
 from .delivery import Delivery
+from .findings import Fault
 from .throttles import Throttle
 
 __all__ = [
+    "COMMITTED",
     "DONE",
     "RETURNED",
     "SKIPPED",
@@ -196,6 +198,8 @@ class Outcome:
     """The transaction of a transactional handler has written it already."""
     asked_delay: float | None = None
     """The delay of a `Retry`, which holds for all jobs of a chunk."""
+    excuse: Fault | None = None
+    """The fault for which the job uses one of its free retries."""
     is_reported: bool = False
     """The run has sent its failure to an error tracker."""
     lacked_connection: bool = False
@@ -207,6 +211,7 @@ class Outcome:
 
 
 DONE = Outcome(Status.DONE)
+COMMITTED = Outcome(Status.DONE, committed=True)
 RETURNED = Outcome(Status.RETURNED, note="not started")
 SKIPPED = Outcome(Status.SKIPPED)
 

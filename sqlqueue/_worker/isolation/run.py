@@ -13,7 +13,7 @@ from typing import cast
 
 from sqlqueue._execution.runner import Application
 from sqlqueue._execution.transactions.transactional import was_committed
-from sqlqueue._model.deliveries.outcomes import DONE, Outcome, Status
+from sqlqueue._model.deliveries.outcomes import COMMITTED, DONE, Outcome
 from sqlqueue._model.faults import use_attempt
 from sqlqueue._model.jobs.tasks import Task
 from sqlqueue._model.logs import log
@@ -104,7 +104,7 @@ class IsolatedRun:
         code = self._child.close()
         if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database.store, held):
             log.warning("job %d (%s) is done; then its process %s", *held.label, describe_exit(code), job=held.delivery)
-            return Outcome(Status.DONE, committed=True)
+            return COMMITTED
         held.has_lock = lambda: False
         options = registry.handler_options(held.delivery.name)
         error: Exception

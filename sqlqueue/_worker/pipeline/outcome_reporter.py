@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from sqlqueue._consumer.settlements import Results
 from sqlqueue._model.deliveries.findings import Fault
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
-from sqlqueue._model.faults import WAIT_REASONS
 from sqlqueue._model.logs import fields_of, job_log, log, log_ended
 from sqlqueue._model.runs.held_job import CANCELLED, HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
@@ -70,7 +69,7 @@ class OutcomeReporter:
             problem: why the outcome is not written.
         """
         delivery = held.delivery
-        if held.report.wait_reason == WAIT_REASONS[Fault.LOST_RUN] and held.findings.free_retries > 1:
+        if outcome.excuse is Fault.LOST_RUN and held.findings.free_retries > 1:
             self.repeated_lock_timeouts += 1
         # Celery and Dramatiq log the errors of their tasks, and an error tracker would make a second event of our line.
         level = logging.WARNING if held.report.has_told_library else LEVELS.get(run_status, logging.INFO)
