@@ -49,7 +49,7 @@ class Blocker(NamedTuple):
     """
 
     reason: str
-    job: int | None
+    job: int | None = None
     """The job that it waits for."""
 
 

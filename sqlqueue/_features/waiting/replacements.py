@@ -22,8 +22,8 @@ from sqlqueue._model.runs.steps import Kind
 
 from .gate import Blocker, Gate
 from .holds import current_holds
-from .limits.limit_rows import BEHIND, LOCK
-from .waiting_lists import WaitingLists
+from .limits.limit_rows import BEHIND
+from .waiting_lists import LOCK, WaitingLists
 
 __all__ = ["REPLACED", "Replacements"]
 

@@ -1,8 +1,9 @@
 """
-The waiters of throttles and of replaced jobs.
+The waiters of limits, throttles and replaced jobs. Each list has a lock row, and a row for each parked job.
 
-A list is stored like a limit of one whose slot is free: see `limit_rows.py`. So if only workers of releases 0.3 to 0.5
-are left, their repair wakes these jobs, although they know nothing of what the jobs wait for.
+The list of a throttle or a replaced job is stored like a limit of one whose slot is free: see `limit_rows.py`. So if
+only workers of releases 0.3 to 0.5 are left, their repair wakes these jobs, although they know nothing of what the jobs
+wait for.
 """
 
 from __future__ import annotations
@@ -13,33 +14,39 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
-from sqlqueue._database.schema import Tables
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, database_of, in_groups, lock_or_insert, now
+from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 
-from .limits.limit_rows import HAS_WAITING, LOCK, locking_limits
-from .waiters import KEYLESS, first_waiters, rank_of, waiter_key
+from .waiters import KEYLESS, first_waiters, rank_of, read_waiters, waiter_key
 
-__all__ = ["WaitingLists"]
+__all__ = ["HAS_WAITING", "LOCK", "WaitingLists"]
+
+LOCK = "/lock"
+HAS_WAITING = "has-waiting"
+"""In the column `owner` of a lock row."""
 
 
 class WaitingLists:
     """
     The lists that one transaction has locked. The name of a list is also what its jobs are parked for.
+
+    The lock row of a limit also counts its slots, so `Limits` decides what that row holds and when it ends. It calls
+    the steps of `lock` and `flush` itself.
     """
 
     def __init__(self, connection: sa.Connection, tables: Tables) -> None:
+        self.added: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        """By list, the keys and job ids of new waiters."""
         self._connection = connection
         self._tables = tables
         self._database = database_of(connection.dialect)
         self._locked: set[str] = set()
-        self._added: defaultdict[str, dict[str, int]] = defaultdict(dict)
-        """By list, the keys and job ids of new waiters."""
         self._keyless: dict[str, int] = {}
         self._heads: dict[str, dict[int, str]] = {}
-        """By list, the job ids and keys of the waiters that were read. One more is read than is woken."""
+        """By list, the job ids and keys of the waiters that were read or offered."""
         self._obsolete: set[str] = set()
 
     @staticmethod
@@ -47,12 +54,18 @@ class WaitingLists:
         return [{"key": name + LOCK, "count": 1, "owner": HAS_WAITING, "expires_at": PARKED} for name in sorted(names)]
 
     def lock(self, names: Set[str], *, exist: bool = False) -> None:
-        locking = locking_limits(self._tables, self._database)
-        lock_or_insert(self._connection, self._tables.keys, locking, self.lock_rows(names - self._locked), exist=exist)
+        self.lock_or_insert(self.lock_rows(names - self._locked), exist=exist)
         self._locked |= names
 
+    def lock_or_insert(self, rows: list[dict[str, Any]], *, exist: bool) -> Sequence[sa.Row[Any]]:
+        """
+        Lock these lock rows. Returns their `key`, `size`, `owner` and `job_id`, and the time as `now`.
+        """
+        locking = _locking(self._tables, self._database)
+        return lock_or_insert(self._connection, self._tables.keys, locking, rows, exist=exist)
+
     def add(self, name: str, job: Delivery) -> None:
-        self._added[name][waiter_key(name, job.priority, job.id)] = job.id
+        self.added[name][waiter_key(name, job.priority, job.id)] = job.id
 
     def add_keyless(self, name: str, job: Delivery) -> None:
         """
@@ -63,14 +76,34 @@ class WaitingLists:
     def discard(self, name: str, ending: Ending) -> None:
         self._obsolete.add(waiter_key(name, ending.priority, ending.id))
 
+    def read(self, name: str, count: int, floor: int, *, with_names: bool = False) -> Sequence[sa.Row[Any]]:
+        """
+        The first waiters, by priority and id. The rows have `key`, `job_id` and `priority`.
+        """
+        rows, stale = first_waiters(self._connection, self._tables, name, count, floor=floor, with_names=with_names)
+        self._obsolete.update(stale)
+        self._heads.setdefault(name, {}).update({row.job_id: row.key for row in rows})
+        return rows
+
     def first(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
         """
-        The first waiters, by priority and id. The rows have `id`, `name`, `queue` and `priority`.
+        Like `read`, with `id`, `name` and `queue`. It reads one more waiter, so that `flush` knows whether any is left.
         """
-        rows, stale = first_waiters(self._connection, self._tables, name, count + 1, floor=floor, with_names=True)
-        self._obsolete.update(stale)
-        self._heads[name] = {row.id: row.key for row in rows}
-        return rows[:count]
+        return self.read(name, count + 1, floor, with_names=True)[:count]
+
+    def following(self, name: str, count: int, floor: int) -> Sequence[sa.Row[Any]]:
+        """
+        The waiters behind those that were read, up to the first whose job is no longer parked here.
+        """
+        head = self._heads.setdefault(name, {})
+        after = max(head.values(), default=None)
+        found = []
+        for row in read_waiters(self._connection, self._tables, name, count, floor=floor, after=after, with_names=True):
+            if row.key != waiter_key(row.waits_for, row.priority, row.id):
+                break
+            head[row.id] = row.key
+            found.append(row)
+        return found
 
     def first_keyless(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
         """
@@ -83,7 +116,7 @@ class WaitingLists:
 
     def offer(self, name: str, priorities: Mapping[int, int]) -> None:
         """
-        Name waiters that may be woken although `first` has not returned them: their priorities by their ids.
+        Name waiters that may be woken although they were not read: their priorities by their ids.
         """
         self._heads[name].update({id: waiter_key(name, priority, id) for id, priority in priorities.items()})
 
@@ -92,7 +125,7 @@ class WaitingLists:
         A rank below which no job waits, given the one that held before this transaction.
         """
         read = [rank_of(key) for key in self._heads[name].values()] if name in self._heads else [before]
-        return min([*read, *map(rank_of, self._added.get(name, ()))], default=before)
+        return min([*read, *map(rank_of, self.added.get(name, ()))], default=before)
 
     def flush(self, woken: Set[int], with_keyless: Set[str] = frozenset()) -> set[str]:
         """
@@ -101,17 +134,35 @@ class WaitingLists:
         Args:
             with_keyless: the lists for which `add_keyless` may ever have been called.
         """
-        self._database.replicate_locks(self._connection, self._tables.keys, [name + LOCK for name in self._added])
-        for name in self._locked - self._added.keys() - self._heads.keys():
-            self.first(name, 0)
-        empty = {name for name, head in self._heads.items() if head.keys() <= woken and name not in self._added}
-        self._obsolete.update(name + LOCK for name in empty)
+        self.replicate_locks()
+        for name in self._locked - self.added.keys() - self._heads.keys():
+            self.first(name, count=0)
+        empty = {name for name, head in self._heads.items() if head.keys() <= woken and name not in self.added}
         for name in empty & with_keyless:  # none of these rows has a parked job any more, so all are read
             self.first_keyless(name, MAX_IDS_PER_STATEMENT)
-        self._obsolete.update(key for head in self._heads.values() for id, key in head.items() if id in woken)
-        for keys in in_groups(sorted(self._obsolete)):
+        self.delete_rows(woken, {name + LOCK for name in empty})
+        self.insert_rows()
+        return empty
+
+    def replicate_locks(self) -> None:
+        self._database.replicate_locks(self._connection, self._tables.keys, [name + LOCK for name in self.added])
+
+    def delete_rows(self, woken: Set[int], others: Set[str]) -> None:
+        """
+        Delete the waiters that were woken or are gone, and in the same statement the rows with the keys in `others`.
+        """
+        gone = {key for head in self._heads.values() for id, key in head.items() if id in woken}
+        for keys in in_groups(sorted(gone | self._obsolete | others)):
             self._connection.execute(self._database.delete_by_key(self._tables.keys), {"ids": keys})
-        parts = (*self._added.values(), self._keyless)
+
+    def insert_rows(self) -> None:
+        parts = (*self.added.values(), self._keyless)
         if rows := [{"key": key, "job_id": id} for added in parts for key, id in added.items()]:
             self._database.insert_missing(self._connection, self._tables.keys, rows)
-        return empty
+
+
+@built_once
+def _locking(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    query = sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id, now().label("now"))
+    return database.lock_by_key(query, tables.keys, wait=True)

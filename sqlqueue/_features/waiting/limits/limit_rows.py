@@ -24,19 +24,14 @@ from sqlqueue._features.waiting.journal import lease_runs
 
 __all__ = [
     "BEHIND",
-    "HAS_WAITING",
-    "LOCK",
     "PREFIXES",
     "SUFFIX_LENGTH",
     "has_lease_ended",
     "has_live_lease",
     "is_limit",
-    "locking_limits",
     "read_slots",
 ]
 
-LOCK = "/lock"
-HAS_WAITING = "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
 PREFIXES = ("limit:", "overlap:")
@@ -92,13 +87,6 @@ def has_lease_ended(connection: sa.Connection, tables: Tables, id: int, grace: i
     if grace:
         query = query.where(sa.text(outside_grace(database, grace)))
     return connection.execute(database.lock(query) if lock else query).first() is not None
-
-
-@built_once
-def locking_limits(tables: Tables, database: Database) -> Query:
-    keys = tables.keys.c
-    query = sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id, now().label("now"))
-    return database.lock_by_key(query, tables.keys, wait=True)
 
 
 @built_once

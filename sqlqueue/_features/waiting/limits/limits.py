@@ -9,12 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import cache, partial
-from itertools import takewhile
 from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
+from sqlqueue._database import MAX_IDS_PER_STATEMENT
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
 from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate
@@ -22,20 +21,19 @@ from sqlqueue._features.waiting.holds import current_holds
 from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry, Journal
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiters import (
-    first_waiters,
     rank_of,
     read_waiters,
     rival_queries,
     waiter_key,
-    waiter_prefix,
     waiters_in_turn,
 )
+from sqlqueue._features.waiting.waiting_lists import HAS_WAITING, LOCK, WaitingLists
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
 from sqlqueue._model.deliveries.delivery import Delivery, Limit
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
 
-from .limit_rows import BEHIND, HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
+from .limit_rows import BEHIND, has_lease_ended, has_live_lease, is_limit, read_slots
 
 __all__ = ["Limits"]
 
@@ -56,7 +54,6 @@ class _Usage:
     forwarded: set[int] = field(default_factory=set)
     """The slots that were found forwarded."""
     new_slots: dict[int, Entry] = field(default_factory=dict)
-    new_waiters: list[dict[str, Any]] = field(default_factory=list)
 
 
 class Limits(Gate):
@@ -71,11 +68,10 @@ class Limits(Gate):
         self._watch = watch
         self._grace = grace
         self._journal = Journal(connection, tables, self.kind)
+        self._lists = WaitingLists(connection, tables)
         self._usage: dict[str, _Usage] = {}
         self._obsolete: set[str] = set()
-        """Rows to delete."""
-        self._offered: dict[int, str] = {}
-        """The rows of the waiters that `successors` has returned."""
+        """The slots and lock rows to delete."""
         self._had_turn: dict[str, Delivery] = {}
         """By shared limit, the last job with a fair key that has left a slot."""
 
@@ -87,7 +83,7 @@ class Limits(Gate):
     def remove(self, ending: Ending) -> Iterable[str]:
         if not is_limit(ending.waited_for):
             return ()
-        self._obsolete.add(waiter_key(ending.waited_for, ending.priority, ending.id))
+        self._lists.discard(ending.waited_for, ending)
         return (ending.waited_for,)
 
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
@@ -100,8 +96,7 @@ class Limits(Gate):
             if key not in self._usage
         ]
         widths = {}
-        locking = locking_limits(self._tables, self._database)
-        for row in lock_or_insert(self._connection, self._tables.keys, locking, new, exist=exist):
+        for row in self._lists.lock_or_insert(new, exist=exist):
             key = row.key.removesuffix(LOCK)
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
@@ -142,10 +137,8 @@ class Limits(Gate):
 
     def blocks(self, delivery: Delivery) -> bool:
         for limit in delivery.limits:
-            usage = self._usage[limit.key]
-            if len(usage.holders) >= limit.size:
-                key = waiter_key(limit.key, delivery.priority, delivery.id)
-                usage.new_waiters.append({"key": key, "job_id": delivery.id})
+            if len(self._usage[limit.key].holders) >= limit.size:
+                self._lists.add(limit.key, delivery)
                 self.blocked[limit.key].append(delivery.id)
                 return True
         return False
@@ -165,14 +158,9 @@ class Limits(Gate):
         """
         (limit,) = delivery.limits
         floor = self._usage[limit.key].floor
-        prefix = waiter_prefix(limit.key)
         if floor is None or limit.expire_after < MAX_DELAY or (limit.is_shared and delivery.fair_key is not None):
             return ()
-        after = max((key for key in self._offered.values() if key.startswith(prefix)), default=None)
-        rows = read_waiters(self._connection, self._tables, limit.key, count, floor=floor, after=after, with_names=True)
-        waiters = list(takewhile(lambda row: row.key == waiter_key(row.waits_for, row.priority, row.id), rows))
-        self._offered |= {row.id: row.key for row in waiters}
-        return waiters
+        return self._lists.following(limit.key, count, floor)
 
     def acquire(self, delivery: Delivery, limit: Limit) -> bool:
         """
@@ -205,54 +193,45 @@ class Limits(Gate):
                 continue
             free = usage.size - len(usage.holders)
             if free > 0:
-                ids = self._first_waiters(key, max(free, at_least), usage.floor)
-                usage.floor = rank_of(self._offered[ids[0]]) if ids else None
-                found |= dict.fromkeys(self._in_turn(key, ids), key)
+                first = self._lists.read(key, max(free, at_least), usage.floor)
+                usage.floor = rank_of(first[0].key) if first else None
+                found |= dict.fromkeys(self._in_turn(key, first), key)
         return found
 
-    def _in_turn(self, key: str, ids: list[int]) -> list[int]:
+    def _in_turn(self, key: str, first: Sequence[sa.Row[Any]]) -> list[int]:
         """
         The waiters whose turn it is in place of these first ones, unless priorities decide.
         """
+        ids = [row.job_id for row in first]
         ended = self._had_turn.get(key)
-        if ended is None or any(self._offered[id] != waiter_key(key, ended.priority, id) for id in ids):
+        if ended is None or any(row.key != waiter_key(key, ended.priority, row.job_id) for row in first):
             return ids
         lane = ended.queue, ended.priority
         ids, _ = waiters_in_turn(self._connection, self._tables, key, ids, lane=lane, had_turn=ended.fair_key)
-        self._offered.update({id: waiter_key(key, ended.priority, id) for id in ids})
+        self._lists.offer(key, dict.fromkeys(ids, ended.priority))
         return ids
-
-    def _first_waiters(self, key: str, count: int, floor: int) -> list[int]:
-        rows, stale = first_waiters(self._connection, self._tables, key, count, floor=floor)
-        self._obsolete.update(stale)
-        self._offered |= {row.job_id: row.key for row in rows}
-        return [row.job_id for row in rows]
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
-        parked_at = [key + LOCK for key, usage in self._usage.items() if usage.new_waiters]
-        self._database.replicate_locks(self._connection, table, parked_at)
-        self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
+        self._lists.replicate_locks()
         changed = []
         slots = []
         for key, usage in self._usage.items():
             slots += self._forward(key, usage) if usage.forwards else self._restore(key, usage)
-            owner = HAS_WAITING if usage.floor is not None or usage.new_waiters or usage.forwards else None
+            owner = HAS_WAITING if usage.floor is not None or key in self._lists.added or usage.forwards else None
             mark = FORWARDED if usage.forwards else None
             size = max(usage.size, max(usage.holders, default=0) + 1)
             if owner is None and not usage.holders:
                 self._obsolete.add(key + LOCK)
             elif (owner, size, mark) != (usage.stored.owner, usage.stored.size, usage.stored.job_id):
                 changed.append({"key": key + LOCK, "owner": owner, "count": size, "job_id": mark})
-        for keys in in_groups(sorted(self._obsolete)):
-            self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
+        self._lists.delete_rows(woken, self._obsolete)
         if changed:
             self._database.insert_missing(self._connection, table, changed, update=("owner", "count", "job_id"))
         if slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
             rows = [{name: getattr(slot, name) for name in SLOT_COLUMNS} for slot in slots]
             self._database.insert_all(self._connection, table, rows)
-        if waiters := [row for usage in self._usage.values() for row in usage.new_waiters]:
-            self._database.insert_missing(self._connection, table, waiters)
+        self._lists.insert_rows()
         self._journal.flush()
 
     def _forward(self, key: str, usage: _Usage) -> list[Entry]:
@@ -265,7 +244,7 @@ class Limits(Gate):
                 journal.put(f"{key}/{number}", None, None)
         for slot in usage.new_slots.values():
             journal.put(slot.key, slot.job_id, slot.owner, slot.expires_at)
-        ranks = [rank_of(row["key"]) for row in usage.new_waiters] + ([] if usage.floor is None else [usage.floor])
+        ranks = [*map(rank_of, self._lists.added.get(key, ()))] + ([] if usage.floor is None else [usage.floor])
         floor = str(min(ranks)) if ranks else None
         entry = journal[key + LOCK] if usage.stored.job_id == FORWARDED else None
         if entry is None or floor != entry.owner or entry.age > IDLE_SECONDS / 3:

@@ -59,11 +59,11 @@ class _Turn:
     stored: sa.Row[Any]
     holder: int
     has_waiting: bool
-    entry: Entry | None
+    entry: Entry | None = None
     """The journal's entry, if the row was found forwarded."""
-    forwards: bool
+    forwards: bool = False
     """The key belongs in the journal."""
-    floor: int
+    floor: int = 0
     needs_wakeup: bool = False
     has_hold: bool = False
     """A hold keeps the turn."""
@@ -171,12 +171,13 @@ class Turns(Gate):
 
     def _turn_of(self, row: sa.Row[Any]) -> _Turn:
         if row.job_id == FORWARDED and not self._database.walks_dead_rows:  # release 0.4 has copied it from PostgreSQL
-            return _Turn(row, NOBODY, True, None, False, 0)
+            return _Turn(row, holder=NOBODY, has_waiting=True)
         entry = self._journal[row.key] if row.job_id == FORWARDED else None
         forwards = self._watch.forwards(row.key, entry)
         if entry is None:
-            return _Turn(row, row.job_id, row.has_waiting, None, forwards, 0)
-        return _Turn(row, entry.job_id or NOBODY, True, entry, forwards, int(entry.owner or 0) if forwards else 0)
+            return _Turn(row, row.job_id, row.has_waiting, forwards=forwards)
+        floor = int(entry.owner or 0) if forwards else 0
+        return _Turn(row, entry.job_id or NOBODY, has_waiting=True, entry=entry, forwards=forwards, floor=floor)
 
     def _read(self, keys: Iterable[str]) -> Iterator[sa.Row[Any]]:
         """
@@ -198,7 +199,8 @@ class Turns(Gate):
             turn.needs_wakeup = False
             turn.is_taken = True
             return False
-        turn.has_waiting = turn.has_blocked = True
+        turn.has_waiting = True
+        turn.has_blocked = True
         self.blocked[None].append(delivery.id)
         return True
 
@@ -314,7 +316,7 @@ class Turns(Gate):
         if first and abs(first) != row["id"]:
             return Blocker(f"it is behind job {abs(first)}, which has the same ordered_by key", abs(first))
         is_next = is_parked and Reservation.of(row).holder is None
-        return Blocker("it waits for its turn among the jobs with the same ordered_by key", None) if is_next else None
+        return Blocker("it waits for its turn among the jobs with the same ordered_by key") if is_next else None
 
 
 def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> None:

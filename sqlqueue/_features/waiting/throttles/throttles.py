@@ -188,14 +188,14 @@ class Throttles(Gate):
         reason = "its circuit breaker has paused it" if is_breaker else "its rate limit is reached"
         paces, moment = read_paces(self._connection, self._tables, [key], self._journal, lock=False)
         if key not in paces:
-            return Blocker(reason, None)
+            return Blocker(reason)
         throttle = paces[key].throttle
         details = _describe(throttle, shows_keys=shows_keys)
         planned = read_planned(self._connection, self._tables, paces, None)[key]
         if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
             at = planned - (throttle.burst - 1) * throttle.interval
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
-        return Blocker(f"{reason}: {details}", None)
+        return Blocker(f"{reason}: {details}")
 
 
 def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
