@@ -116,3 +116,4 @@ nav:
   - Contributors:
       - contributing/architecture.md
       - contributing/claims.md
+      - contributing/stored-values.md

@@ -1,11 +1,13 @@
 """
-Requests to all workers: pause a queue, restart, cancel a running job. Also what a worker reports of its own trouble.
+The controls: named values, such as the requests to all workers to pause a queue, to restart or to cancel a running job.
+
+All names are here. `docs/contributing/stored-values.md` says what follows each prefix, and what the values are.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable
+from collections.abc import Mapping
 
 import sqlalchemy as sa
 
@@ -14,12 +16,19 @@ from .schema import Tables
 
 __all__ = [
     "CANCEL",
+    "COPIED_FROM",
+    "DECLARED_SCHEDULES",
+    "HOLD",
     "LAST_BATCH_ID",
     "PAUSE",
     "RESTART",
+    "SCHEDULE_NOTES",
+    "SCHEMA_VERSION",
     "TERMINATE",
     "TROUBLE",
+    "controls_under",
     "delete_old_controls",
+    "is_under",
     "list_controls",
     "paused_queues",
     "remove_control",
@@ -32,6 +41,11 @@ CANCEL = "cancel:"
 RESTART = "restart"
 TROUBLE = "trouble:"
 TERMINATE = "terminate:"
+HOLD = "stopping:"
+SCHEDULE_NOTES = "schedule:"
+DECLARED_SCHEDULES = "declares:"
+COPIED_FROM = "copied_from"
+SCHEMA_VERSION = "schema_version"  # the migrations write it
 LAST_BATCH_ID = "last_batch_id"
 """The control with the highest id of a deleted batch, where the database would use that id again."""
 CANCELS_KEPT = 600 * 1_000_000
@@ -46,19 +60,32 @@ def list_controls(connection: sa.Connection, tables: Tables) -> dict[str, str | 
     return {row.name: row.value for row in connection.execute(sa.select(controls.name, controls.value))}
 
 
+def controls_under(controls: Mapping[str, str | None], prefix: str) -> dict[str, str | None]:
+    """
+    The values of the controls with this prefix, by the rest of their names.
+    """
+    return {name.removeprefix(prefix): value for name, value in controls.items() if name.startswith(prefix)}
+
+
+def is_under(tables: Tables, *prefixes: str) -> sa.ColumnElement[bool]:
+    """
+    The condition for the controls with one of these prefixes.
+    """
+    return sa.or_(*[tables.controls.c.name.like(f"{prefix}%") for prefix in prefixes])
+
+
 def requests_to_workers(tables: Tables) -> sa.ColumnElement[bool]:
     """
     The condition for the controls that workers have to obey.
     """
-    name = tables.controls.c.name
-    return sa.or_(name == RESTART, *(name.like(f"{prefix}%") for prefix in (PAUSE, CANCEL, TERMINATE)))
+    return sa.or_(tables.controls.c.name == RESTART, is_under(tables, PAUSE, CANCEL, TERMINATE))
 
 
-def paused_queues(controls: Iterable[str]) -> frozenset[str]:
+def paused_queues(controls: Mapping[str, str | None]) -> frozenset[str]:
     """
     The queues that are paused according to the result of `list_controls`.
     """
-    return frozenset(name.removeprefix(PAUSE) for name in controls if name.startswith(PAUSE))
+    return frozenset(controls_under(controls, PAUSE))
 
 
 def set_control(connection: sa.Connection, tables: Tables, name: str, value: str | None = None) -> None:
@@ -84,6 +111,6 @@ def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
     controls = tables.controls.c
     is_old = controls.created_at < after(sa.literal(-CANCELS_KEPT, sa.BigInteger()))
-    is_passing = sa.or_(*(controls.name.like(f"{prefix}%") for prefix in (CANCEL, TROUBLE, TERMINATE)))
+    is_passing = is_under(tables, CANCEL, TROUBLE, TERMINATE)
     if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))

@@ -23,17 +23,21 @@ from sqlqueue._model.deliveries.own_headers import CHECKPOINT
 from sqlqueue._model.text.failure import CLASS_LENGTH
 
 __all__ = [
-    "HELD_KEY_UNTIL_STARTED",
     "copy_from_failed",
     "copy_to_failed",
     "delete_failed",
     "erase_checkpoint",
     "failed_tokens",
+    "held_key_until_started",
     "store_arguments",
 ]
 
 HELD_KEY_UNTIL_STARTED = ":until-started"
 """Appended to the token of a failed job, so that a retry restores `unique_until`. No column stores that option."""
+
+
+def held_key_until_started(token: str | None) -> bool:
+    return str(token).endswith(HELD_KEY_UNTIL_STARTED)
 
 
 def copy_to_failed(

@@ -33,7 +33,6 @@ __all__ = [
     "FENCE",
     "PARKED",
     "SUSPENSIONS",
-    "WAIT_PREFIX",
     "Reservation",
     "fence",
     "has_lease",
@@ -49,6 +48,7 @@ __all__ = [
     "reservation_columns",
     "returned_token",
     "wait_mark",
+    "wait_reason",
     "waits_for",
     "was_claimed_with",
 ]
@@ -219,6 +219,13 @@ def wait_mark(reason: str) -> str:
     The `reserved_by` of a job that is suspended or held back, as for a signal or a broker.
     """
     return f"{WAIT_PREFIX}{reason}"
+
+
+def wait_reason(holder: object) -> str | None:
+    """
+    The reason in a `wait_mark`, or None if `reserved_by` holds something else.
+    """
+    return holder.removeprefix(WAIT_PREFIX) if isinstance(holder, str) and holder.startswith(WAIT_PREFIX) else None
 
 
 def returned_token(token: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._features.steps.children import BATCH_PREFIX
+from sqlqueue._features.steps.children import is_of_join
 from sqlqueue._features.workflows.batches import delete_finished, erase_success, lift_stop, mark_cancelled
 from sqlqueue._features.workflows.counts import Change, append_changes, count_endings, fold, missing_members
 from sqlqueue._features.workflows.nesting import Stop, stopped_batches, with_ancestors, with_descendants
@@ -28,7 +28,7 @@ def fold_batch(connection: sa.Connection, tables: Tables, id: int) -> int | None
     folded = fold(connection, tables, id)
     if folded.following:
         enqueue(connection, tables, folded.following)
-    if folded.finished_name.startswith(BATCH_PREFIX):
+    if is_of_join(folded.finished_name):
         wake_parents(connection, tables, [id])
     return folded.parent
 

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of, has_steps, now, wake_workers
 from sqlqueue._database.schema import LATEST, Query, Tables, built_once
 from sqlqueue._database.versions import has_v3
-from sqlqueue._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
+from sqlqueue._driver.failed import copy_from_failed, delete_failed, held_key_until_started
 from sqlqueue._features.steps.children import open_joins
 from sqlqueue._features.steps.forgetting import forget_backoffs
 from sqlqueue._features.steps.records import delete_steps
@@ -148,7 +148,7 @@ def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[
     owners = []
     for row in keyed:
         key = row.unique_key
-        policy = KeyPolicy(until_started=str(row.token).endswith(HELD_KEY_UNTIL_STARTED))
+        policy = KeyPolicy(until_started=held_key_until_started(row.token))
         if key not in holders and (key in free or take_back_key(connection, tables, key, row.id, policy)):
             holders[key] = row.id
             if key in free:

@@ -16,7 +16,7 @@ from sqlqueue._database.controls import TERMINATE, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.arguments.task_payloads import open_entry
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.key_kinds import KeyKind, shared_key
 from sqlqueue._model.text.failure import Failure, Reason
 
 __all__ = ["REVOKED", "find_revoked", "keys_in_entry", "revocation_key", "revocation_keys", "revoke", "revoked_among"]
@@ -26,7 +26,7 @@ REVOKED = Failure(Reason.CANCELLED, None, "it was revoked")
 
 
 def revocation_key(text: str) -> str:
-    return shared_key("revoked", "", text, spare=len(TERMINATE))
+    return shared_key(KeyKind.REVOKED, "", text, spare=len(TERMINATE))
 
 
 def revocation_keys(delivery: Delivery) -> Sequence[str]:

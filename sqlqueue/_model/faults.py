@@ -114,7 +114,7 @@ def retry_for_free(
     """
     if fault is Fault.QUEUE:
         note = f"again in {RETRY_DELAY:g} s, there was no transaction for it: {why}"
-        return [Outcome(Status.RETRYING, RETRY_DELAY, note=note)] * len(jobs)
+        return [Outcome(Status.RETRYING, RETRY_DELAY, note=note, excused_error=why)] * len(jobs)
     if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
         delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
@@ -128,7 +128,7 @@ def retry_for_free(
         # A job must not miss its deadline for a fault that is not its own.
         pause = 0.0 if job.delivery.expires_within(delay) else delay
         note = f"again in {pause:.1f} s without using an attempt, after a {WAIT_REASONS[fault]}: {why}"
-        outcomes.append(Outcome(Status.RETRYING, pause, note=note, excuse=fault))
+        outcomes.append(Outcome(Status.RETRYING, pause, note=note, excuse=fault, excused_error=why))
     return outcomes
 
 

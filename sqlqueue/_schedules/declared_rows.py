@@ -19,7 +19,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of, now
-from sqlqueue._database.controls import remove_control
+from sqlqueue._database.controls import DECLARED_SCHEDULES, SCHEDULE_NOTES, is_under, remove_control
 from sqlqueue._database.schema import Tables, in_utc
 from sqlqueue._producer.pusher import Pusher
 
@@ -49,8 +49,6 @@ LIVE = timedelta(minutes=2)
 """A schedule that no worker has confirmed for this long counts as no longer declared."""
 KEPT_FOR = timedelta(days=30)
 """How long such a schedule is kept, with its pause."""
-NOTES = "schedule:"
-APPLICATION = "declares:"
 
 
 def read_clock(connection: sa.Connection) -> datetime:
@@ -73,13 +71,12 @@ def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInf
     """
     All declared schedules that a worker has recorded.
     """
-    controls = tables.controls.c
     moment = read_clock(connection)
     found = []
-    all_notes = sa.select(tables.controls).where(controls.name.like(f"{NOTES}%"))
+    all_notes = sa.select(tables.controls).where(is_under(tables, SCHEDULE_NOTES))
     texts = {row.name: row.value for row in connection.execute(all_notes)}
     for row in connection.execute(sa.select(tables.schedules)).mappings():
-        notes = _decode(texts.get(_key(NOTES, row["name"])))
+        notes = _decode(texts.get(_key(SCHEDULE_NOTES, row["name"])))
         shown: dict[str, Any] = {name: notes.get(name) for name in ("job", "skip_reason", "error")}
         shown["skipped_at"] = in_utc(notes["skipped_at"]) if "skipped_at" in notes else None
         is_active = moment - row["seen_at"] < LIVE
@@ -112,7 +109,7 @@ def declare(
     if row is None:
         new_row = {"name": name, "paused": False, **values}
         if database_of(connection.dialect).insert_if_absent(connection, table, new_row):
-            _write(connection, tables, _key(NOTES, name), {"job": job}, moment)
+            _write(connection, tables, _key(SCHEDULE_NOTES, name), {"job": job}, moment)
         return ()
     if row.rule == rule.text or (resumes and moment - row.seen_at <= LIVE):
         return ()
@@ -184,7 +181,7 @@ def forget_declared(connection: sa.Connection, tables: Tables, name: str) -> Non
     Delete a locked row with its notes.
     """
     connection.execute(sa.delete(tables.schedules).where(tables.schedules.c.name == name))
-    remove_control(connection, tables, _key(NOTES, name))
+    remove_control(connection, tables, _key(SCHEDULE_NOTES, name))
 
 
 def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
@@ -198,7 +195,7 @@ def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
         row = lock_row(connection, tables.schedules, name)
         if row is not None and row.seen_at < moment - KEPT_FOR:
             forget_declared(connection, tables, name)
-    stopped = sa.select(controls.name).where(controls.name.like(f"{APPLICATION}%"), controls.created_at < moment - LIVE)
+    stopped = sa.select(controls.name).where(is_under(tables, DECLARED_SCHEDULES), controls.created_at < moment - LIVE)
     for name in connection.scalars(stopped).all():
         remove_control(connection, tables, name)
 
@@ -210,7 +207,7 @@ def announce(connection: sa.Connection, tables: Tables, jobs: Mapping[str, str],
     """
     Record which jobs this application's schedules push. All workers with the same code share one row.
     """
-    _write(connection, tables, _key(APPLICATION, json.dumps(jobs, sort_keys=True)), jobs, moment)
+    _write(connection, tables, _key(DECLARED_SCHEDULES, json.dumps(jobs, sort_keys=True)), jobs, moment)
 
 
 def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, str]) -> dict[str, str]:
@@ -220,7 +217,7 @@ def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, 
     controls = tables.controls.c
     jobs = defaultdict(set)
     since = read_clock(connection) - LIVE
-    recent = sa.select(controls.value).where(controls.name.like(f"{APPLICATION}%"), controls.created_at > since)
+    recent = sa.select(controls.value).where(is_under(tables, DECLARED_SCHEDULES), controls.created_at > since)
     for announced in (own, *map(_decode, connection.scalars(recent))):
         for name, job in announced.items():
             jobs[name].add(str(job))
@@ -241,7 +238,7 @@ def write_notes(connection: sa.Connection, tables: Tables, name: str, moment: da
     """
     notes = _read_notes(connection, tables, name)[0] | changes
     kept = {key: value for key, value in notes.items() if value is not None}
-    _write(connection, tables, _key(NOTES, name), kept, moment)
+    _write(connection, tables, _key(SCHEDULE_NOTES, name), kept, moment)
 
 
 def shift_of_declared(connection: sa.Connection, tables: Tables, name: str) -> timedelta:
@@ -271,7 +268,7 @@ def _skip_notes(skips: Sequence[Skip]) -> dict[str, str]:
 
 
 def _read_notes(connection: sa.Connection, tables: Tables, name: str) -> tuple[dict[str, Any], datetime | None]:
-    query = sa.select(tables.controls).where(tables.controls.c.name == _key(NOTES, name))
+    query = sa.select(tables.controls).where(tables.controls.c.name == _key(SCHEDULE_NOTES, name))
     row = connection.execute(query).one_or_none()
     return ({}, None) if row is None else (_decode(row.value), row.created_at)
 

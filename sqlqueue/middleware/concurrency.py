@@ -9,13 +9,13 @@ from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 
-from sqlqueue._features.waiting.limits.limit_rows import SUFFIX_LENGTH
 from sqlqueue._features.waiting.limits.limits import Limits
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_key
+from sqlqueue._model.key_kinds import SUFFIX_LENGTH, KeyKind
 from sqlqueue._model.runs.context import JobContext
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 
@@ -29,7 +29,7 @@ class ConcurrencyLimit(SharedState):
     The options `limit` and `limit_key`, as the outermost middleware of a job.
     """
 
-    kind: str = "limit"
+    kind: KeyKind = KeyKind.LIMIT
     of_job: bool = True
     """Whether a string key is scoped to the job's name."""
     expire_after: float = MAX_DELAY
@@ -51,7 +51,7 @@ class ConcurrencyLimit(SharedState):
         Take a slot, unless the claim has taken it already, which is the usual case. The settlement frees it.
         """
         delivery = job.delivery
-        held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
+        held = {limit.key for limit in delivery.limits if self.kind.matches(limit.key)}
         limit = None if held and self.of_job else self.limit_of(context)
         if limit is not None and limit.key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
@@ -86,7 +86,7 @@ class WithoutOverlapping(ConcurrencyLimit):
         `@queue.job(middleware=[WithoutOverlapping(lambda context: f"account:{context.arguments['account_id']}")])`
     """
 
-    kind = "overlap"
+    kind = KeyKind.OVERLAP
     of_job = False
 
     def __init__(

@@ -15,8 +15,9 @@ from sqlqueue._features.waiting.throttles.breakers import forget_exceptions, not
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.findings import EXCUSED
 from sqlqueue._model.deliveries.outcomes import Discard, Fail, NotStarted, Release, Retry, Throttled, cause_of
-from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._model.key_kinds import KeyKind
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
@@ -63,7 +64,7 @@ class ThrottlesExceptions(Throttling):
         self._limit = check_integer(limit, "limit", most=MAX_COUNT)
         self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._pause = self._per if pause is None else seconds(pause, "pause", minimum=MIN_DURATION, maximum=MAX_DELAY)
-        super().__init__(Throttle(BREAKER, timedelta(seconds=self._pause)), key)
+        super().__init__(Throttle(KeyKind.BREAKER, timedelta(seconds=self._pause)), key)
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 
     @contextmanager

@@ -16,7 +16,7 @@ from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.faults import RETRY_DELAY
 from sqlqueue._model.jobs.options import Key, check_key
-from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.key_kinds import shared_key
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store

@@ -14,9 +14,9 @@ from operator import attrgetter
 
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, MAX_DURATION, seconds
 from sqlqueue._model.deliveries.outcomes import Release, Throttled
-from sqlqueue._model.deliveries.throttles import RATE, Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer
-from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.key_kinds import KeyKind, shared_key, split_key
 from sqlqueue._model.runs.context import JobContext
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue.errors import OptionError
@@ -69,7 +69,7 @@ class RateLimited(Throttling):
         interval = timedelta(microseconds=math.ceil(length * 1_000_000 / limit))
         if burst * interval.total_seconds() > MAX_DURATION:
             raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
-        super().__init__(Throttle(RATE, interval, burst), key)
+        super().__init__(Throttle(KeyKind.RATE, interval, burst), key)
         self._desk = PermitDesk()
 
     def declared_for(self, name: str) -> list[Throttle]:
@@ -135,7 +135,7 @@ class RateOfEachWorker(RateLimited):
 
     def throttle_of(self, context: JobContext) -> Throttle:
         # A waiting list for each queue, so that a worker can take every job of the lists that it serves.
-        key = shared_key(RATE, "", f"{context.name}@{context.queue}")
+        key = shared_key(KeyKind.RATE, "", f"{context.name}@{context.queue}")
         return self._settings._replace(key=key, is_per_worker=True)
 
 
@@ -143,6 +143,7 @@ def _with_own_key(throttle: Throttle) -> Throttle:
     """
     For a job's second rate limit with the same key. In one row, each would wait for the permit of the other.
     """
-    name = throttle.key.partition(":")[2].removeprefix("/")
+    _, owner, text = split_key(throttle.key)
+    name = f"{owner}/{text}" if owner else text
     microseconds = throttle.interval // timedelta.resolution
-    return throttle._replace(key=shared_key(RATE, "", f"{name}+{microseconds}+{throttle.burst}"))
+    return throttle._replace(key=shared_key(KeyKind.RATE, "", f"{name}+{microseconds}+{throttle.burst}"))

@@ -21,7 +21,7 @@ from sqlqueue._admin.jobs.step_queries import untaken_signals
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.finished.statistics import done_by_queue, period_of, read_history, read_job_stats
-from sqlqueue._features.steps.children import BATCH_PREFIX, parent_of
+from sqlqueue._features.steps.children import is_of_join, parent_of
 
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
@@ -148,7 +148,7 @@ def _batch(view: View) -> Rendering:
     if (batch := view.queue.batches.get(id)) is None:
         raise NotFound(f"There is no batch {id}. Batches are kept for 30 days after they have finished.")
     members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, None)
-    parent = view.read(partial(parent_of, batch=id)) if batch.name.startswith(BATCH_PREFIX) else None
+    parent = view.read(partial(parent_of, batch=id)) if is_of_join(batch.name) else None
     values = {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, "parent": parent}
     return "batch.html", values | members
 

@@ -16,10 +16,10 @@ from sqlqueue._database import database_of, has_steps
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.failed import store_arguments
 from sqlqueue._lifecycle.rewinding import Rewind, plan_rewind, rewind_failed
-from sqlqueue._model.arguments.encryption import KEYED_PREFIX
 from sqlqueue._model.arguments.serialization import shown_name
 from sqlqueue._model.jobs.options import check_queue_name
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.key_kinds import KeyKind, arguments_prefix
 from sqlqueue._producer.routing import writing_arguments
 from sqlqueue.errors import OptionError, StepError
 
@@ -164,7 +164,7 @@ class ChangedRetries:
         """
         Whether the job was pushed with `unique=True`. Its key may be spelled by code or a key that has changed since.
         """
-        if job.unique_key.startswith((KEYED_PREFIX, f"unique:{job.name}/arguments:")):
+        if job.unique_key.startswith((KeyKind.KEYED_UNIQUE.prefix, arguments_prefix(job.name))):
             return True
         spellings = self._registry.unique_keys(job.name, job.payload)  # the key of a long name is a digest
         return job.unique_key in (*spellings.locked, *spellings.read)

@@ -14,7 +14,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import after, database_of, now, queue_list
-from sqlqueue._database.controls import TROUBLE, remove_control, set_control
+from sqlqueue._database.controls import TROUBLE, is_under, remove_control, set_control
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.heartbeats import OVERDUE
 from sqlqueue._database.schema import Query, Tables, built_once
@@ -183,8 +183,7 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     List all workers, the oldest first.
     """
     workers = tables.workers.c
-    controls = tables.controls.c
-    reported = sa.select(tables.controls).where(controls.name.like(f"{TROUBLE}%"))
+    reported = sa.select(tables.controls).where(is_under(tables, TROUBLE))
     troubles = {row.name: row.value for row in connection.execute(reported)}
     columns = workers["id", "queues", "version", "since", "heartbeat", "running", "ended"]
     query = sa.select(*columns, _alive(tables).label("alive")).order_by(workers.since, workers.id)

@@ -11,7 +11,8 @@ import sqlalchemy as sa
 from sqlqueue._database import now
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v3
-from sqlqueue._model.jobs.stored_keys import PLAIN_KEY, stored_order
+from sqlqueue._model.jobs.stored_keys import stored_order
+from sqlqueue._model.key_kinds import PLAIN_KEY
 
 from .states import QUEUED, due_since, in_state
 

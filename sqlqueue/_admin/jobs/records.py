@@ -17,7 +17,8 @@ from sqlqueue._database.versions import has_v2, missing_job_columns
 from sqlqueue._driver.states import Reservation
 from sqlqueue._features.finished.attempts import AttemptError, read_errors
 from sqlqueue._features.finished.recording import redacted
-from sqlqueue._features.waiting.gates import WAIT_MARKS
+from sqlqueue._features.steps.records import is_from_sensitive_run
+from sqlqueue._features.waiting.gates import is_awaited
 from sqlqueue._features.workflows.nesting import RETRIED
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN, from_json
@@ -27,7 +28,6 @@ from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.stored_keys import fair_key_in
 from sqlqueue._model.jobs.workflows import jobs_in, unpack
 from sqlqueue._model.runs.held_job import Progress
-from sqlqueue._model.text.failure import NOT_RECORDED
 from sqlqueue.errors import ArgumentError, SqlQueueError
 
 from .states import FINISHED, is_kept, state_of
@@ -182,7 +182,7 @@ def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobR
     last_error = None if row.get("last_error") == RETRIED else row.get("last_error")
     reservation = Reservation.of(row)
     worker = row.get("worker", reservation.holder)
-    if reservation.lease_end is None and str(worker).startswith(WAIT_MARKS):
+    if reservation.lease_end is None and is_awaited(worker):
         worker = None
     task_id = task_id_of(row, registry, shard)
     return JobRecord(
@@ -231,7 +231,7 @@ def may_show_values(job: JobRecord, registry: Registry) -> bool:
     if job.arguments is None or HIDDEN in job.arguments.values() or registry.is_sensitive(job.name):
         return False
     # A step with a `Sensitive` parameter that has only raised so far has left no other trace.
-    return not any(NOT_RECORDED in str(error) for error in (job.last_error, *(one.error for one in job.errors)))
+    return not any(map(is_from_sensitive_run, (job.last_error, *(one.error for one in job.errors))))
 
 
 def _headers(text: str | None) -> dict[str, str]:

@@ -17,12 +17,12 @@ from sqlqueue._database import in_groups
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._database.versions import has_v4
 from sqlqueue._features.steps.mailboxes import kind_of_row
-from sqlqueue._features.steps.records import SECRET, WAITING, split_name
+from sqlqueue._features.steps.records import WAITING, split_name, step_of
 from sqlqueue._features.steps.signals import SENT, is_in_force, mailbox_key, read_name, signal_key
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN, read_value
 from sqlqueue._model.runs.steps import Kind
-from sqlqueue._model.text.failure import NOT_RECORDED, one_line
+from sqlqueue._model.text.failure import one_line
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["SignalInfo", "StepInfo", "jobs_with_key", "list_steps", "open_waits", "untaken_signals"]
@@ -79,11 +79,9 @@ def list_steps(connection: sa.Connection, tables: Tables, job_id: int, *, shows_
     List a job's steps with their results, the oldest first.
     """
     steps = tables.steps.c
-    query = _reading(tables).add_columns(steps.result, steps.member).where(steps.job_id == job_id)
+    query = _reading(tables).add_columns(steps.id, steps.result, steps.member).where(steps.job_id == job_id)
     rows = connection.execute(query).all() if has_v4(connection, tables) else ()
-    # A step with a `Sensitive` parameter has made the job sensitive.
-    own = [row for row in rows if row.kind in (Kind.STEP, Kind.BACKOFF)]
-    shows_values = shows_values and not any(row.member == -SECRET or NOT_RECORDED in str(row.error) for row in own)
+    shows_values = shows_values and not any(step_of(row).is_sensitive for row in rows)
     children: defaultdict[int, list[JSON]] = defaultdict(list)
     for row in sorted((row for row in rows if row.kind == Kind.CHILD), key=lambda row: row.member or 0):
         children[row.batch_id].append(_value(row.result))
@@ -100,10 +98,12 @@ def open_waits(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]
     """
     The waits that have not ended, oldest first, by job id.
     """
+    if not (job_ids and has_v4(connection, tables)):
+        return {}
     steps = tables.steps.c
     query = _reading(tables).where(steps.state == WAITING, steps.kind != Kind.CHILD.value)
     found: defaultdict[int, list[StepInfo]] = defaultdict(list)
-    for ids in in_groups(job_ids) if job_ids and has_v4(connection, tables) else ():
+    for ids in in_groups(job_ids):
         for row in connection.execute(query.where(steps.job_id.in_(ids))):
             found[row.job_id].append(_step_info(row, None))
     return {id: tuple(waits) for id, waits in found.items()}

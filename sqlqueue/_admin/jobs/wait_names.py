@@ -10,7 +10,7 @@ from dataclasses import replace
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._driver.states import SUSPENSIONS, WAIT_PREFIX, Reservation
+from sqlqueue._driver.states import SUSPENSIONS, Reservation, wait_reason
 from sqlqueue._features.waiting.gates import name_of_gate
 
 from .display import subject_of
@@ -42,6 +42,6 @@ def _name(job: JobRecord, holder: str | None, waits: Sequence[StepInfo]) -> str 
         return f"{subject_of(waits[-1])}{more}"
     if job.state == "blocked":
         return name_of_gate(holder)
-    if job.state in ("delayed", "retrying") and str(holder).startswith(WAIT_PREFIX):
-        return f"another try after a {str(holder).removeprefix(WAIT_PREFIX)}"
+    if job.state in ("delayed", "retrying") and (reason := wait_reason(holder)):
+        return f"another try after a {reason}"
     return None

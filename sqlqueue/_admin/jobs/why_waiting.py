@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from sqlqueue._admin.fleet.workers import describe_unserved, unserved_queues
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Tables
-from sqlqueue._driver.states import Reservation
+from sqlqueue._driver.states import Reservation, wait_reason
 from sqlqueue._features.waiting.gates import find_blockers
 from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._model.arguments.serialization import HIDDEN
@@ -57,11 +57,10 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
         if reservation.lease_end is None:
             return None
         return f"its worker {job.worker} stopped renewing the lease, so it will be claimed again"
-    kind, _, what = str(reservation.holder).partition(":")
     if job.available_at is None:
         return None if is_blocked else "it is parked, and waits for another job to end"
     until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"
-    if kind == "wait":
+    if what := wait_reason(reservation.holder):
         waits = [describe_wait(step) for step in job.waits]
         more = f", and has {len(waits) - MAX_WAITS:,} more waits" if len(waits) > MAX_WAITS else ""
         return f"it {', and '.join(waits[-MAX_WAITS:])}{more}" if waits else f"a {what} holds it back until {until}"

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from sqlqueue._admin.fleet.workers import list_workers
 from sqlqueue._database import database_of
-from sqlqueue._database.controls import LAST_BATCH_ID, RESTART, list_controls, set_control
+from sqlqueue._database.controls import COPIED_FROM, LAST_BATCH_ID, RESTART, SCHEMA_VERSION, list_controls, set_control
 from sqlqueue._database.id_counters import highest_references, last_id
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
@@ -27,9 +27,8 @@ __all__ = ["copy_queue"]
 
 MAX_ROWS = 1000
 MAX_BYTES = 4 * 1024 * 1024
-MARK = "copied_from"
 COMPLETE = "complete"
-OWN_CONTROLS = ("schema_version", MARK, RESTART, LAST_BATCH_ID)
+OWN_CONTROLS = (SCHEMA_VERSION, COPIED_FROM, RESTART, LAST_BATCH_ID)
 
 Columns = Sequence[sa.Column[Any]]
 
@@ -89,7 +88,7 @@ def _data_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table, C
 
 
 def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
-    mark = list_controls(connection, tables).get(MARK)
+    mark = list_controls(connection, tables).get(COPIED_FROM)
     if mark == COMPLETE:
         raise SqlQueueError(
             "a queue was copied to the target already: its jobs may have run there, and would run again"
@@ -101,7 +100,7 @@ def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
         raise SqlQueueError("the target has jobs of its own: you can only copy into an empty queue")
     for table in used:  # the statistics of a trial run
         connection.execute(sa.delete(table))
-    set_control(connection, tables, MARK, source)
+    set_control(connection, tables, COPIED_FROM, source)
 
 
 def _finish(
@@ -116,7 +115,7 @@ def _finish(
     highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
     if highest > last_id(connection, tables.batches):  # SQLite has no counter for batches
         set_control(connection, tables, LAST_BATCH_ID, str(highest))
-    set_control(connection, tables, MARK, COMPLETE)
+    set_control(connection, tables, COPIED_FROM, COMPLETE)
 
 
 def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:

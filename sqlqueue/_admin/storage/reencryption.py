@@ -19,10 +19,11 @@ from sqlqueue._database.versions import has_v2
 from sqlqueue._driver.edit import update_by_key
 from sqlqueue._driver.states import has_lease
 from sqlqueue._features.unique.taking import is_unheld, kept
-from sqlqueue._model.arguments.encryption import KEYED_PREFIX, MissingKey, TamperedValue
+from sqlqueue._model.arguments.encryption import MissingKey, TamperedValue
 from sqlqueue._model.arguments.serialization import RESERVED
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import CALLBACKS, replace_payloads
+from sqlqueue._model.key_kinds import KeyKind, arguments_prefix
 from sqlqueue.errors import ArgumentError, NotConfigured
 
 __all__ = ["KeyUse", "Reencrypted", "encrypted_columns", "reencrypt"]
@@ -87,7 +88,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     old_ids = registry.keyring.ids[1:]
     report.old_keys = [database.read(partial(_count, tables=tables, encrypted=encrypted, id=id)) for id in old_ids]
     if names := [job.name for job in registry.jobs() if job.signature.sensitive]:
-        plain = sa.or_(*(tables.keys.c.key.startswith(f"unique:{name}/arguments:", autoescape=True) for name in names))
+        plain = sa.or_(*(tables.keys.c.key.startswith(arguments_prefix(name), autoescape=True) for name in names))
         query = _held(tables).where(plain)
         report.plain_unique_keys = database.read(lambda connection: connection.execute(query).scalar_one())
     return report
@@ -111,7 +112,7 @@ def _count(connection: sa.Connection, tables: Tables, encrypted: Sequence[Sequen
     """
     uses_key = [sa.or_(*(column.contains(f"{id}:") for column in columns)) for columns in encrypted]
     rows = [sa.select(sa.func.count()).where(condition) for condition in uses_key]
-    keys = _held(tables).where(tables.keys.c.key.startswith(f"{KEYED_PREFIX}{id}:"))
+    keys = _held(tables).where(tables.keys.c.key.startswith(f"{KeyKind.KEYED_UNIQUE}:{id}:"))
     *counts, unique_keys = connection.execute(sa.select(*(query.scalar_subquery() for query in (*rows, keys)))).one()
     return KeyUse(id, sum(counts), unique_keys)
 
@@ -210,9 +211,9 @@ class _Rewriter:
 
         Keys that are held are not renamed, because a push could miss them meanwhile.
         """
-        if not (row.unique_key.startswith(KEYED_PREFIX) or self._registry.is_sensitive(row.name)):
+        if not (KeyKind.KEYED_UNIQUE.matches(row.unique_key) or self._registry.is_sensitive(row.name)):
             return str(row.unique_key)
         spellings = self._registry.unique_keys(row.name, row.payload)
-        if row.unique_key in spellings.read or row.unique_key.startswith(KEYED_PREFIX):
+        if row.unique_key in spellings.read or KeyKind.KEYED_UNIQUE.matches(row.unique_key):
             return spellings.locked[0]
         return str(row.unique_key)

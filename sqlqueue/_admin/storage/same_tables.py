@@ -19,6 +19,7 @@ from sqlqueue._database import after, consumer_engine, database_of, missing_file
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.shards import has_row
+from sqlqueue._model.key_kinds import KeyKind
 from sqlqueue.errors import OptionError
 
 __all__ = ["check_shard_is_distinct", "marked"]
@@ -114,7 +115,7 @@ def _once(shard: QueueDatabase, operation: Callable[[sa.Connection], T]) -> T:
 
 
 def _new_mark() -> str:
-    return f"check:{secrets.token_hex(8)}"
+    return KeyKind.CHECK.prefix + secrets.token_hex(8)
 
 
 def _insert(connection: sa.Connection, tables: Tables, mark: str) -> None:

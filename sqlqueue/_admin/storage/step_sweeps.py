@@ -15,7 +15,7 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._database.versions import has_v4
 from sqlqueue._features.steps.children import unfinished_batches
-from sqlqueue._features.steps.records import delete_steps, without_jobs
+from sqlqueue._features.steps.records import OPEN_JOIN, delete_steps, without_jobs
 from sqlqueue._features.steps.signals import delete_expired_signals
 from sqlqueue._lifecycle.suspensions import wake_parents
 
@@ -43,7 +43,7 @@ class StepSweeps:
         expired = sa.select(signals.expires_at, signals.key).where(signals.expires_at <= now())
         has_more = [
             self._sweep(sa.select(steps.job_id).distinct(), without_jobs, delete_steps),
-            self._sweep(sa.select(steps.batch_id).where(steps.member == 0), _finished, wake_parents),
+            self._sweep(sa.select(steps.batch_id).where(steps.member == OPEN_JOIN), _finished, wake_parents),
             self._sweep(expired, lambda connection, tables, keys: keys, delete_expired_signals),
         ]
         return any(has_more)

@@ -19,11 +19,12 @@ from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import one_line
 
-from .records import DONE, FAILED, WAITING, Step
+from .records import DONE, FAILED, FIRST_CHILD, OPEN_JOIN, WAITING, Step
 
 __all__ = [
     "BATCH_PREFIX",
     "insert_children",
+    "is_of_join",
     "open_joins",
     "parent_of",
     "parents_of",
@@ -36,6 +37,10 @@ BATCH_PREFIX = "join: "
 """How the name of a join's batch begins, so that the end of any other batch costs no query."""
 
 
+def is_of_join(batch_name: str) -> bool:
+    return batch_name.startswith(BATCH_PREFIX)
+
+
 def insert_children(connection: sa.Connection, tables: Tables, join: Step, names: Sequence[str]) -> None:
     """
     Write a waiting row for each child of a join.
@@ -46,7 +51,8 @@ def insert_children(connection: sa.Connection, tables: Tables, join: Step, names
     steps = tables.steps.c
     query = sa.select(steps.job_id, steps.batch_id, steps.started_at).where(steps.id == join.id)
     shared = {**connection.execute(query).mappings().one(), "kind": Kind.CHILD.value}
-    rows = [{**shared, "name": name, "state": WAITING, "member": number} for number, name in enumerate(names, 1)]
+    numbered = enumerate(names, FIRST_CHILD)
+    rows = [{**shared, "name": name, "state": WAITING, "member": number} for number, name in numbered]
     for group in in_groups(rows):
         database_of(connection.dialect).insert_all(connection, tables.steps, group)
 
@@ -96,7 +102,7 @@ def parents_of(connection: sa.Connection, tables: Tables, batches: Sequence[int]
     The jobs that wait for these batches.
     """
     steps = tables.steps.c
-    query = sa.select(steps.job_id).where(steps.member == 0, steps.batch_id.in_(batches))
+    query = sa.select(steps.job_id).where(steps.member == OPEN_JOIN, steps.batch_id.in_(batches))
     return connection.scalars(query).all() if has_v4(connection, tables) else ()
 
 
@@ -105,7 +111,7 @@ def parent_of(connection: sa.Connection, tables: Tables, batch: int) -> int | No
     The job whose join has pushed this batch, whether it still waits or not.
     """
     steps = tables.steps.c
-    query = sa.select(steps.job_id).where(steps.member == 1, steps.batch_id == batch)
+    query = sa.select(steps.job_id).where(steps.member == FIRST_CHILD, steps.batch_id == batch)
     return connection.scalar(query) if has_v4(connection, tables) else None
 
 

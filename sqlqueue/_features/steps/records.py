@@ -23,12 +23,15 @@ from sqlqueue._database.schema import Query, Tables, built_once, in_utc
 from sqlqueue._database.versions import has_v4
 from sqlqueue._model.arguments.serialization import TYPED_PREFIX
 from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import NOT_RECORDED
 
 from .signals import forget_waits, read_name, stored_name
 
 __all__ = [
     "DONE",
     "FAILED",
+    "FIRST_CHILD",
+    "OPEN_JOIN",
     "OUTLASTED",
     "RETURNED",
     "SECRET",
@@ -42,11 +45,13 @@ __all__ = [
     "end_waits_now",
     "find_namesakes",
     "insert_step",
+    "is_from_sensitive_run",
     "load_steps",
     "read_time",
     "replace_step",
     "set_start",
     "split_name",
+    "step_of",
     "without_jobs",
 ]
 
@@ -59,6 +64,10 @@ UNTYPED = "untyped"
 RETURNED = "returned"
 """A retry from an earlier step has forgotten this wait. The row keeps its value for the job."""
 
+OPEN_JOIN = 0
+"""The `member` of a join that has not ended."""
+FIRST_CHILD = 1
+"""The `member` of the first child of a join. The others count up from it."""
 OUTLASTED = -1
 """The `member` of a signal's timeout that a retry from an earlier step has kept, until the job reaches it again."""
 SECRET = 1_000_000
@@ -104,7 +113,7 @@ class Step(NamedTuple):
     @property
     def member(self) -> int | None:
         if self.batch is not None:
-            return 0
+            return OPEN_JOIN
         return None if self.checksum is None else -self.checksum
 
     @property
@@ -114,6 +123,20 @@ class Step(NamedTuple):
     @property
     def has_outlasted_retry(self) -> bool:
         return self.kind == Kind.SIGNAL and self.checksum == -OUTLASTED
+
+    @property
+    def is_sensitive(self) -> bool:
+        """
+        Whether the job was sensitive when this step ran, as it is after any step with a `Sensitive` parameter.
+        """
+        return self.kind in (Kind.STEP, Kind.BACKOFF) and (self.checksum == SECRET or is_from_sensitive_run(self.error))
+
+
+def is_from_sensitive_run(error: str | None) -> bool:
+    """
+    Whether a sensitive run has stored this error. No column says so: the only trace is the stand-in for its message.
+    """
+    return NOT_RECORDED in str(error)
 
 
 def split_name(stored: str) -> tuple[str, str | None]:
@@ -130,14 +153,14 @@ def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[
     """
     rows = connection.execute(_loading(tables), {"job": job_id}).all()
     time: datetime = rows[0].now if rows else read_time(connection, tables)
-    return [_step_of(row) for row in sorted(rows, key=lambda row: (row.ended_at or time, row.id))], time
+    return [step_of(row) for row in sorted(rows, key=lambda row: (row.ended_at or time, row.id))], time
 
 
 def read_time(connection: sa.Connection, tables: Tables) -> datetime:
     return connection.execute(sa.select(now())).scalar_one()
 
 
-def _step_of(row: sa.Row[Any]) -> Step:
+def step_of(row: sa.Row[Any]) -> Step:
     name, mailbox = split_name(row.name)
     checksum = -row.member if row.member else None
     result, called = _split_result(row.result)

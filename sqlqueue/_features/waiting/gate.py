@@ -25,8 +25,10 @@ Key: TypeAlias = tuple[str, Any]
 
 
 def keys_of(delivery: Delivery) -> list[Key]:
-    turns: list[Key] = [] if delivery.ordered_by is None else [(TURN, delivery.ordered_by)]
-    return turns + [(LIMIT, limit.key) for limit in delivery.limits]
+    keys: list[Key] = [] if delivery.ordered_by is None else [(TURN, delivery.ordered_by)]
+    for limit in delivery.limits:
+        keys.append((LIMIT, limit.key))
+    return keys
 
 
 def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:

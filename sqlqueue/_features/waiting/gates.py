@@ -10,13 +10,13 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._driver.states import WAIT_PREFIX
+from sqlqueue._driver.states import wait_reason
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
+from sqlqueue._model.key_kinds import KeyKind, is_limit
 
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
-from .limits.limit_rows import BEHIND, PREFIXES
 from .limits.limits import Limits
 from .order_keys.turns import Turns
 from .replacements import Replacements
@@ -26,9 +26,9 @@ from .throttles.throttles import Throttles
 
 __all__ = [
     "GATES",
-    "WAIT_MARKS",
     "concerns_each_worker",
     "find_blockers",
+    "is_awaited",
     "may_last",
     "name_of_gate",
     "open_gate",
@@ -38,8 +38,6 @@ __all__ = [
 
 GATES: dict[str, type[Gate]] = {gate.kind: gate for gate in (Throttles, Replacements, Turns, Limits)}
 """In the order in which they are locked."""
-WAIT_MARKS = (*PREFIXES, BEHIND, WAIT_PREFIX)
-"""The prefixes that tell what a job waits for from the name of a worker. Both are stored in one column."""
 
 
 def open_gate(
@@ -100,6 +98,13 @@ def may_last(key: Key) -> bool:
 def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
     ((kind, _),) = keys_of(member)
     return GATES[kind].rivals(connection, tables, member)
+
+
+def is_awaited(holder: object) -> bool:
+    """
+    Whether this is what a job waits for, and not the name of a worker. Both are stored in one column.
+    """
+    return is_limit(holder) or KeyKind.WAITING_LIST.matches(str(holder)) or wait_reason(holder) is not None
 
 
 def name_of_gate(awaited: str | None) -> str:

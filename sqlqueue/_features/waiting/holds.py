@@ -12,15 +12,13 @@ from collections.abc import Iterable
 import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, in_groups, now
-from sqlqueue._database.controls import set_control
+from sqlqueue._database.controls import HOLD, is_under, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.deliveries.grace import Grace
 
 from .journal import OWNER
 
 __all__ = ["current_holds", "delete_expired_holds", "end_holds", "renew_holds", "start_hold"]
-
-PREFIX = "stopping:"
 
 
 def start_hold(connection: sa.Connection, tables: Tables, lease: tuple[int, str], seconds: float) -> None:
@@ -71,12 +69,12 @@ def _seconds_left(connection: sa.Connection, tables: Tables, grace: Grace) -> di
 
 
 def _name(lease: tuple[int, str]) -> str:
-    return f"{PREFIX}{lease[0]}:{lease[1]}"
+    return f"{HOLD}{lease[0]}:{lease[1]}"
 
 
 @built_once
 def _reading(tables: Tables) -> Query:
-    return sa.select(tables.controls, now().label("now")).where(tables.controls.c.name.like(f"{PREFIX}%"))
+    return sa.select(tables.controls, now().label("now")).where(is_under(tables, HOLD))
 
 
 @built_once

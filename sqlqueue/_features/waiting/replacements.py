@@ -18,17 +18,16 @@ from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.key_kinds import LOCK, REPLACED_LIST, replaced_job_in, split_suffix
 from sqlqueue._model.runs.steps import Kind
 
 from .gate import Blocker, Gate
 from .holds import current_holds
-from .limits.limit_rows import BEHIND
-from .waiting_lists import LOCK, WaitingLists
+from .waiting_lists import WaitingLists
 
 __all__ = ["REPLACED", "Replacements"]
 
 REPLACED = "replaced"
-PREFIX = f"{BEHIND}job:"
 
 
 class Replacements(Gate):
@@ -50,15 +49,15 @@ class Replacements(Gate):
         """The old jobs that hold up their replacements."""
 
     def remove(self, ending: Ending) -> Iterable[str]:
-        key = _key_of(ending.waited_for)
+        key = replaced_job_in(ending.waited_for)
         if key is None:
             return ()
-        self._lists.discard(PREFIX + key, ending)
+        self._lists.discard(REPLACED_LIST + key, ending)
         return (key,)
 
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         self._keys |= left
-        self._lists.lock({PREFIX + key for key in left})
+        self._lists.lock({REPLACED_LIST + key for key in left})
         active = self._read_active(left)
         if len(active) < len(left):  # read after the jobs, because a hold explains why a job's row is missing
             active |= {str(id) for id, _ in current_holds(self._connection, self._tables, self._grace)} & left
@@ -67,13 +66,13 @@ class Replacements(Gate):
     def blocks(self, delivery: Delivery) -> bool:
         key = next((str(id) for id in delivery.replaces if str(id) in self._active), None)
         if key is not None:
-            self._lists.add(PREFIX + key, delivery)
-            self.blocked[PREFIX + key].append(delivery.id)
+            self._lists.add(REPLACED_LIST + key, delivery)
+            self.blocked[REPLACED_LIST + key].append(delivery.id)
         return key is not None
 
     def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         ended = sorted(self._keys - self._active)
-        return {row.id: key for key in ended for row in self._lists.first(PREFIX + key, MAX_IDS_PER_STATEMENT)}
+        return {row.id: key for key in ended for row in self._lists.first(REPLACED_LIST + key, MAX_IDS_PER_STATEMENT)}
 
     def flush(self, woken: Set[int]) -> None:
         self._lists.flush(woken)
@@ -81,28 +80,28 @@ class Replacements(Gate):
     @staticmethod
     def in_use(tables: Tables) -> Query:
         keys = tables.keys.c
-        return sa.select(keys.key).where(keys.expires_at > FAR, keys.key.like(f"{PREFIX}%{LOCK}"))
+        return sa.select(keys.key).where(keys.expires_at > FAR, keys.key.like(f"{REPLACED_LIST}%{LOCK}"))
 
     @staticmethod
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
-        return tables.keys, WaitingLists.lock_rows([PREFIX + key for key in keys])
+        return tables.keys, WaitingLists.lock_rows([REPLACED_LIST + key for key in keys])
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
         The old jobs that have a waiting list, and hold it up no longer.
         """
         rows = self._connection.scalars(self.in_use(self._tables)).all()
-        keys = {row.removeprefix(PREFIX).removesuffix(LOCK) for row in rows}
+        keys = {key for row in rows if (key := replaced_job_in(split_suffix(row)[0]))}
         stalled = keys - self._read_active(keys) - {str(id) for id, _ in holds}
         return dict.fromkeys(sorted(stalled)[:MAX_IDS_PER_STATEMENT], 0)
 
     @staticmethod
     def name_of(awaited: str | None) -> str | None:
-        key = _key_of(awaited)
+        key = replaced_job_in(awaited)
         return key and f"job {key}, which it replaces"
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
-        key = _key_of(Reservation.of(row).holder)
+        key = replaced_job_in(Reservation.of(row).holder)
         if not is_parked or key is None:
             return None
         return Blocker(f"it replaces job {key}, which has started and has to end first", int(key))
@@ -111,10 +110,6 @@ class Replacements(Gate):
         query = _active(self._tables, self._database)
         groups = in_groups(sorted(map(int, keys)))
         return {str(id) for group in groups for id in self._connection.scalars(query, {"ids": group})}
-
-
-def _key_of(awaited: object) -> str | None:
-    return awaited.removeprefix(PREFIX) if isinstance(awaited, str) and awaited.startswith(PREFIX) else None
 
 
 @built_once

@@ -18,36 +18,28 @@ from sqlqueue._database.versions import has_fair_keys
 from sqlqueue._driver.claim_filter import key_range
 from sqlqueue._driver.states import is_parked, waits_for
 from sqlqueue._model.deliveries.delivery import Limit
+from sqlqueue._model.key_kinds import WAITERS
 
 __all__ = [
-    "KEYLESS",
     "first_waiters",
     "rank_of",
     "read_waiters",
     "rival_queries",
     "waiter_key",
-    "waiter_prefix",
     "waiter_rank",
     "waiters_in_turn",
 ]
 
 
 RANKS_PER_PRIORITY = 10**17
-WAITING = "wait"
-KEYLESS = "none"
-"""The part of a list with a second row for waiters without a fair key. No index of the jobs table finds those."""
 
 
-def waiter_prefix(limit: str, part: str = WAITING) -> str:
-    return f"{limit}/{part}/"
-
-
-def waiter_key(limit: str, priority: object, id: int, part: str = WAITING) -> str:
+def waiter_key(limit: str, priority: object, id: int, part: str = WAITERS) -> str:
     """
     The key of a waiter's row. It ends with the rank, which sorts by priority, then by id.
     """
     level = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
-    return f"{limit}/{part}/{level * RANKS_PER_PRIORITY + id:020d}"
+    return f"{limit}{part}{level * RANKS_PER_PRIORITY + id:020d}"
 
 
 def waiter_rank(priority: object, id: int) -> int:
@@ -67,14 +59,14 @@ def read_waiters(
     floor: int,
     after: str | None = None,
     with_names: bool = False,
-    part: str = WAITING,
+    part: str = WAITERS,
 ) -> Sequence[sa.Row[Any]]:
     """
     The first waiters of a limit from this rank on.
 
     `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
     """
-    prefix = waiter_prefix(limit, part)
+    prefix = limit + part
     after = after or f"{prefix}{max(floor - 1, 0):020d}"
     values = {"prefix": prefix, "after": after, "last": prefix + "9" * 20, "count": count}
     return connection.execute(_waiters(tables, with_names), values).all()
@@ -88,7 +80,7 @@ def first_waiters(
     *,
     floor: int,
     with_names: bool = False,
-    part: str = WAITING,
+    part: str = WAITERS,
 ) -> tuple[list[sa.Row[Any]], list[str]]:
     """
     The first waiters whose jobs are still parked for this limit, and the keys of the other rows that were read.
@@ -116,7 +108,7 @@ def rival_queries(
     """
     Queries for a waiter with a higher priority, and at a shared limit for a job with a fair key in this lane.
     """
-    prefix = waiter_prefix(limit.key)
+    prefix = limit.key + WAITERS
     low, high = key_range(queue, priority)
     hint = database_of(connection.dialect).index_hint
     queries = [

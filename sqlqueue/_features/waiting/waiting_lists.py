@@ -19,12 +19,12 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.key_kinds import KEYLESS, LOCK
 
-from .waiters import KEYLESS, first_waiters, rank_of, read_waiters, waiter_key
+from .waiters import first_waiters, rank_of, read_waiters, waiter_key
 
-__all__ = ["HAS_WAITING", "LOCK", "WaitingLists"]
+__all__ = ["HAS_WAITING", "WaitingLists"]
 
-LOCK = "/lock"
 HAS_WAITING = "has-waiting"
 """In the column `owner` of a lock row."""
 

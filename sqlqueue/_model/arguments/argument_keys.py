@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
 from typing import Any
 
+from sqlqueue._model.key_kinds import ARGUMENTS
 from sqlqueue.errors import ArgumentError
 
 from .class_codecs import exact_seconds
@@ -101,7 +102,7 @@ def literal_arguments_key(payload: str) -> str:
 
 
 def _digest(arguments: JSON) -> str:
-    return f"arguments:{hashlib.sha256(_text(arguments).encode()).hexdigest()}"
+    return ARGUMENTS + hashlib.sha256(_text(arguments).encode()).hexdigest()
 
 
 def _text(value: object) -> str:

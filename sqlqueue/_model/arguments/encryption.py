@@ -17,13 +17,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from sqlqueue._model.key_kinds import KeyKind
 from sqlqueue._model.text.extras import install_command
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, NotConfigured, OptionError
 
 from .serialization import HIDDEN, RESERVED, from_json, to_json
 
-__all__ = ["KEYED_PREFIX", "PLACEHOLDERS", "PRECAUTION", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
+__all__ = ["PLACEHOLDERS", "PRECAUTION", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
 
 ENTRY = "encrypted"
 PRECAUTION = "(encrypted)"
@@ -32,7 +33,6 @@ PLACEHOLDERS = (HIDDEN, PRECAUTION)
 KEY = re.compile(r"""(?:b?["'])?(?P<digits>[A-Za-z0-9_+/-]+)=?["']?""")
 KEY_DIGITS = 43
 STORED = re.compile(r"(?P<id>[0-9a-f]{16}):(?P<token>[A-Za-z0-9_=-]+)")
-KEYED_PREFIX = "unique-hmac:"
 MAX_KEYS = 10  # a push with unique=True looks up one spelling of its key for each encryption key
 
 
@@ -147,7 +147,7 @@ class Keyring:
         for id, start in zip(self.ids, self._hashes, strict=True):
             digest = start.copy()
             digest.update(unique_key.encode())
-            spellings.append(f"{KEYED_PREFIX}{id}:{digest.hexdigest()}")
+            spellings.append(f"{KeyKind.KEYED_UNIQUE}:{id}:{digest.hexdigest()}")
         return spellings
 
     def _encrypt(self, payload: Mapping[str, Any], secret: Sequence[str], unknown: Collection[str]) -> str:

@@ -208,6 +208,8 @@ class Outcome:
     wait: Suspension | None = field(default=None, repr=False)
     throttle: Throttle | None = field(default=None, repr=False)
     """What a released job is parked for."""
+    excused_error: str = ""
+    """What went wrong, in a retry that uses no attempt and so has no `failure`."""
 
 
 DONE = Outcome(Status.DONE)
@@ -232,8 +234,7 @@ def discard_as_replaced(outcome: Outcome, replacement: int) -> Outcome:
     """
     note = f"replaced by job {replacement}"
     if outcome.status is Status.RETRYING:
-        # A free retry has no failure. Its note names the error after the delay.
-        error = outcome.note.partition(": ")[2] if outcome.failure is None else one_line(outcome.failure.last_error)
+        error = outcome.excused_error if outcome.failure is None else one_line(outcome.failure.last_error)
         note += f"; the attempt had failed with {error}"
     return replace(outcome, status=Status.DISCARDED, note=note, delay=0.0, rewrite=None, wait=None, throttle=None)
 

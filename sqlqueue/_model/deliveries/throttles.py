@@ -7,11 +7,9 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import NamedTuple
 
-__all__ = ["BREAKER", "RATE", "Throttle"]
+from sqlqueue._model.key_kinds import KeyKind, split_key
 
-# The kinds, with which their keys begin.
-RATE = "rate"
-BREAKER = "exceptions"
+__all__ = ["Throttle"]
 
 
 class Throttle(NamedTuple):
@@ -28,9 +26,13 @@ class Throttle(NamedTuple):
     """Each worker has the whole rate. The key ends with `@` and the name of a queue."""
 
     @property
+    def is_breaker(self) -> bool:
+        return self.kind == KeyKind.BREAKER
+
+    @property
     def kind(self) -> str:
-        return self.key.partition(":")[0]
+        return split_key(self.key).kind
 
     @property
     def label(self) -> str:
-        return "rate limit" if self.kind == RATE else "circuit breaker"
+        return "circuit breaker" if self.is_breaker else "rate limit"

@@ -1,32 +1,26 @@
 """
-How keys are spelled in the tables. Released versions have stored these spellings, so they never change.
+The stored forms of the keys that users give. Released versions have written them, so they never change.
 """
 
 from __future__ import annotations
 
-import hashlib
-import re
 from collections.abc import Sequence
 from typing import NamedTuple
+
+from sqlqueue._model.key_kinds import DIGEST, PLAIN_KEY, KeyKind, digest, shared_key, split_key
 
 from .options import Key, check_text
 
 __all__ = [
-    "PLAIN_KEY",
     "Spellings",
     "fair_key_in",
     "fair_prefix",
     "former_once_key",
-    "shared_key",
     "stored_fair_key",
     "stored_key",
     "stored_once_key",
     "stored_order",
 ]
-
-
-KEY_LENGTH = 190
-PLAIN_KEY = re.compile(r"[!-~]{1,190}")
 
 
 class Spellings(NamedTuple):
@@ -47,8 +41,8 @@ def stored_key(unique: str | Key, name: str) -> str:
     The string under which a unique key is stored: readable when it is short and printable, a digest otherwise.
     """
     if isinstance(unique, Key):
-        return shared_key("unique", "", unique.text)
-    return shared_key("unique", name, unique)
+        return shared_key(KeyKind.UNIQUE, "", unique.text)
+    return shared_key(KeyKind.UNIQUE, name, unique)
 
 
 def stored_once_key(key: str) -> str:
@@ -58,16 +52,16 @@ def stored_once_key(key: str) -> str:
     Raises:
         OptionError: not a string, or an empty one.
     """
-    return shared_key("once", "", check_text(key, "key", "a non-empty string"))
+    return shared_key(KeyKind.ONCE, "", check_text(key, "key", "a non-empty string"))
 
 
 def stored_order(ordered_by: str | None) -> str | None:
     """
     The string under which the key of jobs that run in order is stored.
     """
-    if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
+    if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith(DIGEST)):
         return ordered_by
-    return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
+    return digest(ordered_by)
 
 
 def fair_prefix(queue: object, priority: object) -> str:
@@ -95,23 +89,9 @@ def former_once_key(key: str) -> str | None:
     """
     Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
     """
-    if not stored_once_key(key).startswith("once:/sha256:"):
+    if not split_key(stored_once_key(key)).is_digest:
         return None
-    if PLAIN_KEY.fullmatch(f"once:{key}") and not key.startswith("sha256:"):
-        return f"once={key}"
-    return "once:sha256:" + hashlib.sha256(f"once:{key}".encode()).hexdigest()
-
-
-def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
-    """
-    The name of a row in the table of keys.
-
-    Args:
-        kind: what the key is for.
-        owner: the job that the key belongs to. Empty for a key of all jobs.
-        spare: how many characters more are going to be appended.
-    """
-    whole = f"{kind}:{owner}/{key}"
-    if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith("sha256:"):
-        return whole
-    return f"{kind}:/sha256:" + hashlib.sha256(whole.encode()).hexdigest()
+    whole = KeyKind.ONCE.prefix + key
+    if PLAIN_KEY.fullmatch(whole) and not key.startswith(DIGEST):
+        return f"{KeyKind.ONCE}={key}"
+    return KeyKind.ONCE.prefix + digest(whole)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from sqlqueue._consumer.finding.finder import Finder
-from sqlqueue._database.controls import CANCEL, RESTART, TERMINATE, paused_queues
+from sqlqueue._database.controls import CANCEL, RESTART, TERMINATE, controls_under, paused_queues
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.workflows.nesting import Stop, stopped_batches
 from sqlqueue._lifecycle.revoking import revocation_keys
@@ -58,9 +58,8 @@ class Steering:
         paused = paused_queues(controls)
         if self._finder.pause(paused):
             self._wake()
-        cancelled = [name for name in controls if name.startswith(CANCEL)]
-        self._in_flight.cancel({(int(name.removeprefix(CANCEL)), controls[name]) for name in cancelled})
-        if terminated := {name.removeprefix(TERMINATE) for name in controls if name.startswith(TERMINATE)}:
+        self._in_flight.cancel({(int(id), token) for id, token in controls_under(controls, CANCEL).items()})
+        if terminated := set(controls_under(controls, TERMINATE)):
             self._terminate(terminated)
         if self._has_polled and controls.get(RESTART) != self._asked:
             self._restart()

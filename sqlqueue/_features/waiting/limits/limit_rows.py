@@ -13,7 +13,7 @@ Release 0.2 uses the same slots and wakes the same waiters, so a limit holds dur
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeGuard
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -23,27 +23,12 @@ from sqlqueue._driver.states import fence, outside_grace
 from sqlqueue._features.waiting.journal import lease_runs
 
 __all__ = [
-    "BEHIND",
-    "PREFIXES",
-    "SUFFIX_LENGTH",
     "has_lease_ended",
     "has_live_lease",
-    "is_limit",
     "read_slots",
 ]
 
-SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
-PREFIXES = ("limit:", "overlap:")
-BEHIND = "behind:"
-"""The prefix of rows that only look like those of a limit. See `waiting_lists.py`."""
-
-
-def is_limit(awaited: object) -> TypeGuard[str]:
-    """
-    Whether what a job waits for, or was woken for, is the key of a limit.
-    """
-    return isinstance(awaited, str) and awaited.startswith(PREFIXES)
 
 
 def read_slots(

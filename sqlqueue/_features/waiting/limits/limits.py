@@ -27,13 +27,14 @@ from sqlqueue._features.waiting.waiters import (
     waiter_key,
     waiters_in_turn,
 )
-from sqlqueue._features.waiting.waiting_lists import HAS_WAITING, LOCK, WaitingLists
+from sqlqueue._features.waiting.waiting_lists import HAS_WAITING, WaitingLists
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
 from sqlqueue._model.deliveries.delivery import Delivery, Limit
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.key_kinds import LOCK, KeyKind, is_limit, split_key, split_suffix
 
-from .limit_rows import BEHIND, has_lease_ended, has_live_lease, is_limit, read_slots
+from .limit_rows import has_lease_ended, has_live_lease, read_slots
 
 __all__ = ["Limits"]
 
@@ -97,7 +98,7 @@ class Limits(Gate):
         ]
         widths = {}
         for row in self._lists.lock_or_insert(new, exist=exist):
-            key = row.key.removesuffix(LOCK)
+            key, _ = split_suffix(row.key)
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
         # The holds must be read after the jobs, because a hold explains why a job's row is missing.
@@ -107,7 +108,7 @@ class Limits(Gate):
         lock_rows = [self._usage[key].stored for key in widths]
         self._journal.read(row.key for row in (*slots, *lock_rows) if row.job_id == FORWARDED)
         for row in slots:
-            key, _, number = row.key.rpartition("/")
+            key, number = split_suffix(row.key)
             slot: Any = row
             if row.job_id == FORWARDED:
                 slot = self._journal[row.key]
@@ -273,7 +274,7 @@ class Limits(Gate):
         The lock rows, found through the index: no other key expires as late.
         """
         keys = tables.keys.c
-        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}"), keys.key.not_like(f"{BEHIND}%")
+        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}"), keys.key.not_like(f"{KeyKind.WAITING_LIST}:%")
         return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(*is_lock)
 
     @staticmethod
@@ -292,14 +293,14 @@ class Limits(Gate):
         tables = self._tables
         journal = self._journal
         is_on = self._watch.is_on
-        limits = {row.key.removesuffix(LOCK): row for row in connection.execute(self.in_use(tables))}
+        limits = {split_suffix(row.key)[0]: row for row in connection.execute(self.in_use(tables))}
         forwarded = [key for key, row in limits.items() if row.job_id == FORWARDED]
         journal.read(key + LOCK for key in forwarded if is_on)
         idle = [key for key in forwarded if not is_on or journal[key + LOCK].is_idle]
         floors = {key: journal[key + LOCK].owner for key in set(forwarded).difference(idle)}
         limits = {key: row for key, row in limits.items() if row.job_id != FORWARDED or floors.get(key) is not None}
         held = Counter(
-            slot.key.rpartition("/")[0]
+            split_suffix(slot.key)[0]
             for slot in self._read_holders({key: row.size for key, row in limits.items()})
             if self._is_held(slot, lambda: holds, lock=False)
         )
@@ -321,15 +322,15 @@ class Limits(Gate):
         keys = self._tables.keys.c
         size = self._connection.scalar(sa.select(keys["count"]).where(keys.key == limit + LOCK)) or 0
         holders = sorted(slot.job_id for slot in self._read_holders({limit: size}) if slot.lease_runs)
-        key = limit.partition("/")[2]
-        for_key = f" for the key {key}" if shows_keys and key and not key.startswith("sha256:") else ""
+        key = split_key(limit)
+        for_key = f" for the key {key.text}" if shows_keys and key.text and not key.is_digest else ""
         details = [f"{size} at once{for_key}"] if size else []
         if holders:
             more = f" and {len(holders) - MAX_NAMED_HOLDERS} more" if len(holders) > MAX_NAMED_HOLDERS else ""
             noun = "jobs" if len(holders) > 1 else "job"
             ids = ", ".join(map(str, holders[:MAX_NAMED_HOLDERS]))
             details.append(f"held by {noun} {ids}{more}")
-        if limit.startswith("limit:"):
+        if key.kind == KeyKind.LIMIT:
             what = "its concurrency limit is reached"
         else:
             what = "a job that it must not overlap with is running"

@@ -11,8 +11,9 @@ import sqlalchemy as sa
 from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import pace_key
 
-from .throttle_rows import CLOSED, Pace, lock_state, pace_key, set_state, update_pace
+from .throttle_rows import BREAKER_OPEN, Pace, lock_state, set_state, update_pace
 
 __all__ = ["forget_exceptions", "note_exception", "read_pause", "shorten_pause"]
 
@@ -33,8 +34,10 @@ def shorten_pause(connection: sa.Connection, tables: Tables, breaker: Throttle) 
     Let a pause that began under other settings last no longer than a new one would.
     """
     state = lock_state(connection, tables, breaker.key, pace_key(breaker.key))
-    if update_pace(connection, tables, breaker, state.pace) and state.owner == CLOSED:
-        set_state(connection, tables, breaker.key, min(state.expires_at, state.moment + breaker.interval), owner=CLOSED)
+    if update_pace(connection, tables, breaker, state.pace) and state.owner == BREAKER_OPEN:
+        set_state(
+            connection, tables, breaker.key, min(state.expires_at, state.moment + breaker.interval), owner=BREAKER_OPEN
+        )
 
 
 def note_exception(connection: sa.Connection, tables: Tables, breaker: Throttle, *, limit: int, per: float) -> bool:
@@ -44,11 +47,11 @@ def note_exception(connection: sa.Connection, tables: Tables, breaker: Throttle,
     key = breaker.key
     state = lock_state(connection, tables, key)
     is_over = state.expires_at <= state.moment
-    if state.owner == CLOSED and not is_over:
+    if state.owner == BREAKER_OPEN and not is_over:
         return False  # this job had started before the pause
     number = 1 if is_over else (state.number or 0) + 1
     if number >= limit:
-        set_state(connection, tables, key, state.moment + breaker.interval, owner=CLOSED)
+        set_state(connection, tables, key, state.moment + breaker.interval, owner=BREAKER_OPEN)
         return True
     window_end = state.moment + timedelta(seconds=per) if is_over else state.expires_at
     set_state(connection, tables, key, window_end, count=number)
@@ -71,4 +74,4 @@ def _reading(tables: Tables) -> Query:
     paces = tables.keys.alias("paces").c
     pace = sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery()
     query = sa.select(keys.expires_at, now().label("moment"), pace.label("pace"))
-    return query.where(keys.key == sa.bindparam("named"), keys.owner == CLOSED)
+    return query.where(keys.key == sa.bindparam("named"), keys.owner == BREAKER_OPEN)

@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 from typing import NamedTuple
 
-from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
 
 from .permits import first_permit
 from .throttle_rows import Pace
@@ -126,7 +126,7 @@ def is_near(throttle: Throttle, wait: float, timing: Timing) -> bool:
     """
     Whether it is time to wake jobs. A job cannot reserve the end of a breaker's pause.
     """
-    return wait <= (0 if throttle.kind == BREAKER else timing.horizon)
+    return wait <= (0 if throttle.is_breaker else timing.horizon)
 
 
 def next_step(
@@ -142,14 +142,13 @@ def next_step(
     """
     throttle = pace.throttle
     wait = seconds_to_wait(throttle, planned, moment)
-    is_breaker = throttle.kind == BREAKER
     is_due = is_near(throttle, wait, timing)
     if not is_due and not pace.is_doubted:
-        return Step(0, wait if is_breaker else wait - timing.lead)
+        return Step(0, wait if throttle.is_breaker else wait - timing.lead)
     since = now - last.at
     if woken is Woken.UNCLAIMED and not pace.has_several_queues:  # no slot is free, for any of the waiters
         return Step(0, min(max(since / GROWTH, MIN_PAUSE), PATIENCE), rests=since > REST_AFTER)
-    if is_breaker and is_due:
+    if throttle.is_breaker and is_due:
         return Step(MAX_WOKEN, MIN_PAUSE)
 
     step = Step(1, PATIENCE)

@@ -23,20 +23,10 @@ from sqlqueue._features.waiting.journal import OWNER, Journal
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiters import first_waiters, rank_of, waiter_rank
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._model.deliveries.throttles import RATE, Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import KeyKind, list_of, pace_key
 
-from .throttle_rows import (
-    MARGIN,
-    THROTTLE,
-    list_of,
-    lock_state,
-    pace_key,
-    planned_time,
-    read_paces,
-    set_state,
-    state_key,
-    update_pace,
-)
+from .throttle_rows import MARGIN, THROTTLE, lock_state, planned_time, read_paces, set_state, state_key, update_pace
 
 __all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
 
@@ -119,7 +109,7 @@ class _Bucket:
         self._tables = tables
         self._list = list_of(throttle.key)
         self._state = state = lock_state(connection, tables, key, pace_key(throttle.key))
-        self._journal = Journal(connection, tables, RATE)
+        self._journal = Journal(connection, tables, KeyKind.RATE)
         self._journal.read([key] if state.owner == OWNER else [])
         self._entry = self._journal[key] if state.owner == OWNER else None
         self._stored = planned_time(state, self._entry)

@@ -19,8 +19,9 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import is_parked, waits_for
 from sqlqueue._features.waiting.waiters import waiters_in_turn
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
+from sqlqueue._model.key_kinds import list_of
 
-from .throttle_rows import Pace, list_of
+from .throttle_rows import Pace
 
 __all__ = ["Precedence", "QueueOrder", "TurnsSoFar"]
 

@@ -18,11 +18,12 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import has_lease, is_parked, waits_for
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import key_of_list, list_of
 
 from .pacer import Alarm, Pacer, ServedQueues
 from .pacing import BACKUP_DELAY, MAX_WOKEN, PATIENCE, LastRound, Step, Woken, next_step, seconds_to_wait
 from .precedence import Precedence
-from .throttle_rows import Pace, digest_of, key_of_list, list_of, read_planned
+from .throttle_rows import Pace, digest_of, read_planned
 
 __all__ = ["Decision", "Round", "doubted_throttles", "read_woken"]
 

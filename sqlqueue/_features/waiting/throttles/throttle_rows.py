@@ -22,24 +22,20 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, in_groups, now
-from sqlqueue._database.schema import EARLIEST, FAR, NAME_LENGTH, Query, Tables, built_once
+from sqlqueue._database.schema import EARLIEST, FAR, Query, Tables, built_once
 from sqlqueue._features.waiting.journal import FORWARDED, OWNER, Entry, Journal
-from sqlqueue._features.waiting.limits.limit_rows import BEHIND, SUFFIX_LENGTH
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._model.deliveries.throttles import BREAKER, RATE, Throttle
-from sqlqueue._model.jobs.stored_keys import shared_key
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import KeyKind, pace_key, shared_key, split_key, throttle_of_pace
 
 __all__ = [
-    "CLOSED",
+    "BREAKER_OPEN",
     "MARGIN",
     "THROTTLE",
     "Pace",
     "all_paces",
     "digest_of",
-    "key_of_list",
-    "list_of",
     "lock_state",
-    "pace_key",
     "paces_in",
     "planned_time",
     "read_paces",
@@ -50,35 +46,17 @@ __all__ = [
 ]
 
 THROTTLE = "throttle"
-CLOSED = "closed"
+BREAKER_OPEN = "closed"  # the stored spelling
 """In the column `owner` of a breaker's state: jobs pause until the row expires."""
 MARGIN = timedelta(minutes=1)  # how much later than the journal's time the row's time may be
 TRIES = 5
-PACE_KINDS = {RATE: "pace", BREAKER: "pause"}  # no longer than the kinds, so that every key fits
 # Paces are found through the index, because no other key expires between these times. That of a limit is after FAR.
 PACE_EXPIRY = datetime(9400, 1, 1, tzinfo=UTC)
 EARLIEST_PACE_EXPIRY = datetime(5000, 1, 1, tzinfo=UTC)  # a test's clock moves all times back
 SEVERAL = "*"
 
 
-# --- keys -------------------------------------------------------------------------------------------------------------
-
-
-def list_of(key: str) -> str:
-    """
-    The name of a throttle's waiting list.
-    """
-    if len(BEHIND + key) + SUFFIX_LENGTH <= NAME_LENGTH:
-        return BEHIND + key
-    return f"{BEHIND}{key.partition(':')[0]}:/sha256:{hashlib.sha256(key.encode()).hexdigest()}"
-
-
-def key_of_list(awaited: object) -> str | None:
-    """
-    The key of the throttle for which a job is parked, if any. For a very long key it is one that no throttle has.
-    """
-    is_throttle = isinstance(awaited, str) and awaited.startswith((f"{BEHIND}{RATE}:", f"{BEHIND}{BREAKER}:"))
-    return str(awaited).removeprefix(BEHIND) if is_throttle else None
+# --- the state --------------------------------------------------------------------------------------------------------
 
 
 def state_key(throttle: Throttle, worker: str | None) -> str:
@@ -87,16 +65,8 @@ def state_key(throttle: Throttle, worker: str | None) -> str:
     """
     if not throttle.is_per_worker:
         return throttle.key
-    name = throttle.key.partition("/")[2].rsplit("@", 1)[0]
-    return shared_key(RATE, "", f"{name}@{worker}")
-
-
-def pace_key(key: str) -> str:
-    kind, _, name = key.partition(":")
-    return f"{PACE_KINDS[kind]}:{name}"
-
-
-# --- the state --------------------------------------------------------------------------------------------------------
+    name = split_key(throttle.key).text.rsplit("@", 1)[0]
+    return shared_key(KeyKind.RATE, "", f"{name}@{worker}")
 
 
 def lock_state(connection: sa.Connection, tables: Tables, key: str, pace: str = "") -> sa.Row[Any]:
@@ -148,11 +118,11 @@ def read_planned(
 def _read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
     query = _reading(tables, database_of(connection.dialect), False)
     rows = [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group}).all()]
-    journal = Journal(connection, tables, RATE)
+    journal = Journal(connection, tables, KeyKind.RATE)
     journal.read(row.key for row in rows if row.owner == OWNER)
     found = dict.fromkeys(keys, EARLIEST)
     for row in rows:
-        if row.owner == CLOSED or not row.key.startswith(BREAKER):
+        if row.owner == BREAKER_OPEN or not KeyKind.BREAKER.matches(row.key):
             found[row.key] = planned_time(row, journal[row.key] if row.owner == OWNER else None)
     return found
 
@@ -238,11 +208,7 @@ def paces_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, P
     """
     `read_paces` for rows of `all_paces`.
     """
-    kinds = {stored: kind for kind, stored in PACE_KINDS.items()}
-    by_key = {}
-    for row in rows:
-        kind, _, name = row.key.partition(":")
-        by_key[f"{kinds[kind]}:{name}"] = row
+    by_key = {throttle_of_pace(row.key): row for row in rows}
     journal.read(key for key, row in by_key.items() if row.job_id == FORWARDED)
     paces = {}
     for key, row in by_key.items():
@@ -272,7 +238,7 @@ def update_pace(connection: sa.Connection, tables: Tables, throttle: Throttle, t
 @built_once
 def all_paces(tables: Tables) -> Query:
     keys = tables.keys.c
-    is_pace = sa.or_(*(keys.key.like(f"{kind}:%") for kind in PACE_KINDS.values()))
+    is_pace = sa.or_(*(keys.key.like(f"{kind}:%") for kind in (KeyKind.RATE_PACE, KeyKind.BREAKER_PACE)))
     return _rows(tables).where(keys.expires_at.between(EARLIEST_PACE_EXPIRY, FAR), is_pace)
 
 

@@ -18,21 +18,13 @@ from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
-from sqlqueue._model.deliveries.throttles import BREAKER, Throttle
+from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import KeyKind, key_of_list, list_of, pace_key, split_key
 
 from .pacer import Alarm, Pacer
 from .pacing import BACKUP_DELAY, seconds_to_wait
 from .rounds import Round
-from .throttle_rows import (
-    THROTTLE,
-    Pace,
-    all_paces,
-    key_of_list,
-    list_of,
-    pace_key,
-    read_paces,
-    read_planned,
-)
+from .throttle_rows import THROTTLE, Pace, all_paces, read_paces, read_planned
 from .throttle_stalls import stalled_throttles
 
 __all__ = ["Throttles"]
@@ -178,13 +170,13 @@ class Throttles(Gate):
     @staticmethod
     def name_of(awaited: str | None) -> str | None:
         key = key_of_list(awaited)
-        return key and ("its circuit breaker" if key.startswith(BREAKER) else "its rate limit")
+        return key and ("its circuit breaker" if KeyKind.BREAKER.matches(key) else "its rate limit")
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         key = key_of_list(Reservation.of(row).holder)
         if not is_parked or key is None:
             return None
-        is_breaker = key.startswith(BREAKER)
+        is_breaker = KeyKind.BREAKER.matches(key)
         reason = "its circuit breaker has paused it" if is_breaker else "its rate limit is reached"
         paces, moment = read_paces(self._connection, self._tables, [key], self._journal, lock=False)
         if key not in paces:
@@ -200,7 +192,7 @@ class Throttles(Gate):
 
 def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
     seconds = throttle.interval.total_seconds()
-    if throttle.kind == BREAKER:
+    if throttle.is_breaker:
         settings = f"a pause of {seconds:,.10g} s"
     elif seconds < 1:
         rounded = float(f"{1 / seconds:.4g}")  # the interval was rounded up to a microsecond
@@ -209,7 +201,7 @@ def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
         settings = f"one start every {seconds:,.10g} s"
     if throttle.is_per_worker:
         return f"{settings} on each worker"
-    job, _, key = throttle.key.partition(":")[2].partition("/")
-    if job:
-        return f"{settings} for {job}"
-    return f"{settings} for the key {key}" if shows_keys and not key.startswith("sha256:") else settings
+    key = split_key(throttle.key)
+    if key.owner:
+        return f"{settings} for {key.owner}"
+    return f"{settings} for the key {key.text}" if shows_keys and not key.is_digest else settings

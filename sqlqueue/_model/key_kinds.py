@@ -1,0 +1,186 @@
+"""
+The kinds of rows in the table of keys, and how their keys are spelled.
+
+Released versions have stored these spellings, so they never change. `docs/contributing/stored-values.md` says what the
+other columns mean for each kind. The journal's keys are in `migrations/_journal.py`, because a downgrade reads them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from enum import StrEnum
+from typing import NamedTuple, TypeGuard
+
+__all__ = [
+    "ARGUMENTS",
+    "DIGEST",
+    "KEYLESS",
+    "LOCK",
+    "PLAIN_KEY",
+    "REPLACED_LIST",
+    "SUFFIX_LENGTH",
+    "WAITERS",
+    "KeyKind",
+    "arguments_prefix",
+    "digest",
+    "is_limit",
+    "key_of_list",
+    "list_of",
+    "pace_key",
+    "replaced_job_in",
+    "shared_key",
+    "split_key",
+    "split_suffix",
+    "throttle_of_pace",
+]
+
+
+class KeyKind(StrEnum):
+    """
+    What precedes the first colon of a key.
+    """
+
+    UNIQUE = "unique"
+    KEYED_UNIQUE = "unique-hmac"
+    ONCE = "once"
+    LIMIT = "limit"
+    OVERLAP = "overlap"
+    RATE = "rate"
+    BREAKER = "exceptions"
+    RATE_PACE = "pace"
+    BREAKER_PACE = "pause"
+    WAITING_LIST = "behind"
+    REVOKED = "revoked"
+    CHECK = "check"
+
+    @property
+    def prefix(self) -> str:
+        return f"{self}:"
+
+    def matches(self, key: str) -> bool:
+        return key.startswith(f"{self}:")
+
+
+KEY_LENGTH = 190
+PLAIN_KEY = re.compile(r"[!-~]{1,190}")
+DIGEST = "sha256:"
+ARGUMENTS = "arguments:"
+"""How the key of `unique=True` begins."""
+LIMIT_PREFIXES = (KeyKind.LIMIT.prefix, KeyKind.OVERLAP.prefix)
+REPLACED_LIST = f"{KeyKind.WAITING_LIST}:job:"
+"""Followed by the id of a replaced job, this is the name of the list in which its replacements wait."""
+# The kind of a pace is no longer than that of its throttle, so that every key fits.
+PACE_KINDS: dict[str, str] = {KeyKind.RATE: KeyKind.RATE_PACE, KeyKind.BREAKER: KeyKind.BREAKER_PACE}
+THROTTLE_LISTS = tuple(f"{KeyKind.WAITING_LIST}:{kind}:" for kind in PACE_KINDS)
+
+# What follows the key of a limit or the name of a waiting list. A slot has a slash and its number.
+LOCK = "/lock"
+WAITERS = "/wait/"
+KEYLESS = "/none/"
+"""The part of a list with a second row for waiters without a fair key. No index of the jobs table finds those."""
+SUFFIX_LENGTH = 26  # the longest suffix, with the rank of a waiter
+
+
+class KeyParts(NamedTuple):
+    """
+    The parts of a `shared_key`.
+    """
+
+    kind: str
+    owner: str
+    text: str
+
+    @property
+    def is_digest(self) -> bool:
+        return self.text.startswith(DIGEST)
+
+
+def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
+    """
+    The name of a row in the table of keys: readable if it is short and printable, and otherwise a digest.
+
+    Args:
+        kind: a `KeyKind`.
+        owner: the job that the key belongs to. Empty for a key of all jobs.
+        spare: how many characters more are going to be appended.
+    """
+    whole = f"{kind}:{owner}/{key}"
+    if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith(DIGEST):
+        return whole
+    return f"{kind}:/{digest(whole)}"
+
+
+def digest(text: str) -> str:
+    return DIGEST + hashlib.sha256(text.encode()).hexdigest()
+
+
+def split_key(key: str) -> KeyParts:
+    kind, _, rest = key.partition(":")
+    owner, _, text = rest.partition("/")
+    return KeyParts(kind, owner, text)
+
+
+def split_suffix(key: str) -> list[str]:
+    """
+    The limit or waiting list of a slot or a lock row, and what follows it after a slash.
+    """
+    return key.rsplit("/", 1)
+
+
+def arguments_prefix(name: str) -> str:
+    """
+    How the keys of `unique=True` begin for the jobs of this name, unless they are keyed or too long.
+    """
+    return f"{KeyKind.UNIQUE}:{name}/{ARGUMENTS}"
+
+
+def is_limit(awaited: object) -> TypeGuard[str]:
+    """
+    Whether what a job waits for, or was woken for, is the key of a limit.
+    """
+    return isinstance(awaited, str) and awaited.startswith(LIMIT_PREFIXES)
+
+
+def replaced_job_in(awaited: object) -> str | None:
+    """
+    The id of the replaced job for which a job is parked, if any.
+    """
+    if isinstance(awaited, str) and awaited.startswith(REPLACED_LIST):
+        return awaited.removeprefix(REPLACED_LIST)
+    return None
+
+
+def list_of(key: str) -> str:
+    """
+    The name of a throttle's waiting list.
+    """
+    name = f"{KeyKind.WAITING_LIST}:{key}"
+    if len(name) + SUFFIX_LENGTH <= KEY_LENGTH:
+        return name
+    return f"{KeyKind.WAITING_LIST}:{split_key(key).kind}:/{digest(key)}"
+
+
+def key_of_list(awaited: object) -> str | None:
+    """
+    The key of the throttle for which a job is parked, if any. For a very long key it is one that no throttle has.
+    """
+    if isinstance(awaited, str) and awaited.startswith(THROTTLE_LISTS):
+        return awaited.removeprefix(KeyKind.WAITING_LIST.prefix)
+    return None
+
+
+def pace_key(key: str) -> str:
+    """
+    The key of a throttle's pace.
+    """
+    kind, _, name = key.partition(":")
+    return f"{PACE_KINDS[kind]}:{name}"
+
+
+def throttle_of_pace(key: str) -> str:
+    """
+    The inverse of `pace_key`.
+    """
+    kind, _, name = key.partition(":")
+    return f"{KeyKind.RATE if kind == KeyKind.RATE_PACE else KeyKind.BREAKER}:{name}"
