@@ -131,4 +131,5 @@ def _free_keys_at_start(
     keyed = [(job.id, str(job.row.unique_key)) for job in candidates if job.id in starting]
     free_keys_at_start(transition.connection, transition.tables, keyed, starting=True)
     for delivery in starting.values():
-        delivery.unique = delivery.until_started = False
+        delivery.unique = False
+        delivery.until_started = False

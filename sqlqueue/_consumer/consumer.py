@@ -44,14 +44,19 @@ class Consumer:
         clock: Callable[[], float] = time.monotonic,
         grace: Grace = no_grace,
     ) -> None:
-        self.finder = finder = Finder(database, registry.held_queues, clock)
-        self.locked = locked = LockedKeys(database, clock)
-        self.watch = watch = SnapshotWatch()
-        self.pacer = pacer = Pacer(registry, clock)
+        finder = Finder(database, registry.held_queues, clock)
+        self.finder = finder
+        locked = LockedKeys(database, clock)
+        self.locked = locked
+        watch = SnapshotWatch()
+        self.watch = watch
+        pacer = Pacer(registry, clock)
+        self.pacer = pacer
         transition = partial(
             Transition, tables=database.tables, registry=registry, locked=locked, watch=watch, grace=grace
         )
-        self.repairs = repairs = Repairs(database, finder, locked, watch, pacer, grace)
+        repairs = Repairs(database, finder, locked, watch, pacer, grace)
+        self.repairs = repairs
         self.writer = OutcomeWriter(database, registry, transition, listeners, clock, finder, locked, repairs)
         self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer, pacer)
 

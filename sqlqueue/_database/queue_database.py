@@ -251,7 +251,8 @@ class QueueDatabase:
         self._configured().free_connections()
 
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
-        self.source = source = _source(engine)
+        source = _source(engine)
+        self.source = source
         self._likeness = WeakKeyDictionary()
         self._transactions = Transactions(source)
         watched = partial(watch_jobs, watch=self._transactions.silence)

@@ -156,7 +156,8 @@ def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iter
     """
     The start and end index of each chunk of jobs that fits into one statement.
     """
-    begin = size = 0
+    begin = 0
+    size = 0
     for number, job in enumerate(jobs):
         length = len(job.payload) + len(memberships[number].chain or "")
         if number > begin and (number - begin == MAX_ROWS or size + length > MAX_BYTES):
@@ -395,7 +396,8 @@ def _replacing(tables: Tables, kind: RowKind, wakes: bool, missing: tuple[str, .
     row = {name: sa.null() for name in erased if name not in missing} | _new_row(tables, kind)
     if is_capped:
         latest = before(jobs.created_at, sa.bindparam("cap"))
-        row["due_at"] = row["available_at"] = sa.case((latest < row["due_at"], latest), else_=row["due_at"])
+        row["due_at"] = sa.case((latest < row["due_at"], latest), else_=row["due_at"])
+        row["available_at"] = row["due_at"]
         del row["created_at"]
     statement = sa.update(tables.jobs).where(_is_replaceable(tables)).values(row)
     return statement.returning(jobs.id, wake_row_of(tables)) if wakes else statement

@@ -135,7 +135,8 @@ class OutageMonitor:
             kind = kind_of(error)
             verdict = unusable(error)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
-        since = self._failing_since = now if self._failing_since is None else self._failing_since
+        since = now if self._failing_since is None else self._failing_since
+        self._failing_since = since
         if self.patience < math.inf:
             # A proxy may report an outage with a code of its own. Stopping at once would drop the outcomes of jobs.
             if not (kind.is_transient or (kind is ErrorKind.OTHER and self._has_had_answer)):

@@ -88,38 +88,49 @@ class Services:
         self._settings = settings
         self._parts = parts
         self._random = environment.random
-        self.emit = emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
+        emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
+        self.emit = emit
         self.reason: str | None = None
         """Why the worker ends."""
         self.has_started = False
         """The database and its tables have been found."""
         self.stopping = threading.Event()
-        self.in_flight = in_flight = InFlight()
-        self.outages = outages = OutageMonitor(patience, clock)
-        self._grace = grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
-        self.consumer = consumer = Consumer(database, registry, listeners, clock, grace.seconds)
-        self.ended = ended = EndedJobs(environment.new_wakeup())
-        self.listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
-        self.pulse = pulse = Pulse(settings, clock, database, parts.schedules)
-        self.reporter = reporter = OutcomeReporter(settings.name, listeners, in_flight)
+        in_flight = InFlight()
+        self.in_flight = in_flight
+        outages = OutageMonitor(patience, clock)
+        self.outages = outages
+        grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
+        self._grace = grace
+        consumer = Consumer(database, registry, listeners, clock, grace.seconds)
+        self.consumer = consumer
+        ended = EndedJobs(environment.new_wakeup())
+        self.ended = ended
+        listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
+        self.listener = listener
+        pulse = Pulse(settings, clock, database, parts.schedules)
+        self.pulse = pulse
+        reporter = OutcomeReporter(settings.name, listeners, in_flight)
+        self.reporter = reporter
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages, grace)
-        self.host = host = make_host(settings, parts, self.renewer.renew_one)
+        host = make_host(settings, parts, self.renewer.renew_one)
+        self.host = host
         host.watch = consumer.watch
         host.grace = grace.seconds
         declared = partial(declared_throttles, registry)
         queues = QueueOrder(settings.queues, settings.weights)
         consumer.pacer.viewpoint = Viewpoint(host.worker, queues, lambda: consumer.finder.paused, declared, wakeup.set)
         marker = StartMarker(database, environment.new_lock())
-        self.slots = slots = Slots(
-            settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker
-        )
+        slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker)
+        self.slots = slots
         series = OpenSeries(clock, in_flight)
-        self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
+        intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
+        self.intake = intake
         refusals = Refusals(settings.lease, grace.seconds_for_outages)
-        self.settler = settler = Settler(
+        settler = Settler(
             settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, refusals, ended, wakeup
         )
+        self.settler = settler
         self.claimer = Claimer(
             settings,
             environment,

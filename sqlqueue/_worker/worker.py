@@ -177,7 +177,8 @@ class Worker:
         """What the last run did."""
         self._guard = threading.Lock()
         self._current: _Run | None = None
-        self._has_run = self._stopped_early = False
+        self._has_run = False
+        self._stopped_early = False
         self._error: BaseException | None = None
 
     @property
@@ -313,7 +314,8 @@ class Worker:
                 raise RuntimeError("this worker is running already")
             run = _Run(self._new_supervisor(patience, host, once), host)
             self._current = run
-        self.summary = self._error = None
+        self.summary = None
+        self._error = None
         if self._stopped_early:
             run.supervisor.stop("asked to")
         self._has_run = True

@@ -84,7 +84,8 @@ class Channel(base.StdChannel):  # type: ignore[misc]  # Kombu has no types
 
 
 class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
-    driver_type = driver_name = NAME
+    driver_type = NAME
+    driver_name = NAME
     can_parse_url = True  # makes Kombu call `as_uri`
     connection_errors = (Unreachable,)
 

@@ -141,7 +141,8 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
     formatter = JSONFormatter() if as_json else _TextFormatter()
     configured = list(root.handlers)
     # An application's dictConfig disables every logger that it does not name.
-    library.disabled = jobs.disabled = False
+    library.disabled = False
+    jobs.disabled = False
     if jobs.level == logging.NOTSET or verbose:
         jobs.setLevel(logging.INFO if verbose else logging.WARNING)
 
@@ -163,7 +164,8 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
 
     fallback = logging.StreamHandler()
     own = logging.StreamHandler()
-    fallback.formatter = own.formatter = formatter
+    fallback.formatter = formatter
+    own.formatter = formatter
     own.addFilter(is_unprinted)
     with ExitStack() as undo:
         format_console()

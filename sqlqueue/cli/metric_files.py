@@ -212,7 +212,8 @@ def _sum(first: Iterable[Metric], second: Iterable[Metric]) -> list[Metric]:
     for family in second:
         known = families.get(family.name)
         samples = {(sample.name, *sorted(sample.labels.items())): sample for sample in known.samples} if known else {}
-        families[family.name] = total = Metric(family.name, family.documentation, family.type)
+        total = Metric(family.name, family.documentation, family.type)
+        families[family.name] = total
         for sample in family.samples:
             key = (sample.name, *sorted(sample.labels.items()))
             so_far = samples[key].value if key in samples else 0

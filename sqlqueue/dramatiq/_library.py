@@ -145,7 +145,10 @@ class DramatiqLibrary:
         try:
             run.end(error, is_failure=error is not None)
         finally:  # the traceback leads to this frame. In a cycle, the error would wait for the garbage collector
-            error = errors[0] = run.resent = run.failed_send = None
+            error = None
+            errors[0] = None
+            run.resent = None
+            run.failed_send = None
 
     def tell(self, task: StoredTask) -> None:
         """

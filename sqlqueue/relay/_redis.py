@@ -71,7 +71,8 @@ class RedisStreams:
 
 class _Publisher:
     def __init__(self, url: str, maxlen: int | None, topics: Topics, timeout: float) -> None:
-        self._redis = redis = import_client("redis", "redis")
+        redis = import_client("redis", "redis")
+        self._redis = redis
         self._url = url
         self._topics = topics
         self._trim = () if maxlen is None else ("MAXLEN", "~", maxlen)

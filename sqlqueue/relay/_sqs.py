@@ -24,7 +24,8 @@ from ._topics import Topics
 
 __all__ = ["SQS"]
 
-MAX_ENTRIES = MAX_ATTRIBUTES = 10
+MAX_ENTRIES = 10
+MAX_ATTRIBUTES = 10
 MAX_BATCH_BYTES = 1024 * 1024
 CLIENT_OPTIONS = (
     "region_name",

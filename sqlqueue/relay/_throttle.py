@@ -31,9 +31,13 @@ class Throttle:
         self._connections = connections
         self._backoff = backoff
         self._changed = threading.Condition()
-        self._sending = self._failures = 0
-        self._is_congested = self._has_warned = False
-        self._resume_at = self._failed_at = self._down_at = -math.inf
+        self._sending = 0
+        self._failures = 0
+        self._is_congested = False
+        self._has_warned = False
+        self._resume_at = -math.inf
+        self._failed_at = -math.inf
+        self._down_at = -math.inf
         self._warned_at = {True: -math.inf, False: -math.inf}
         """The last warning about an outage (True) and about anything else, so that a missing topic hides no outage."""
 

@@ -65,6 +65,7 @@ def test_no_statement_packs_several_assignments():
     assignments = [(path, node) for path, tree in modules().items() for node in ast.walk(tree) if isinstance(node, ast.Assign)]
     packed = [(path.name, node.lineno) for path, node in assignments if type(node.targets[0]) is type(node.value) is ast.Tuple]
     assert packed == []
+    assert [(path.name, node.lineno) for path, node in assignments if len(node.targets) > 1] == []
 
 
 def test_only_dialects_migrations_and_the_driver_tell_databases_apart() -> None:

@@ -225,7 +225,8 @@ class Finder:
             self._budget.spend(("all lanes", queues), ended - began)
         if len(self._known) >= MAX_SELECTIONS:  # somebody asks for other queues each time
             self._known.clear()
-        found = self._known[queues] = KnownLanes.after(before, self._clock, began, lanes, is_complete=probed is None)
+        found = KnownLanes.after(before, self._clock, began, lanes, is_complete=probed is None)
+        self._known[queues] = found
         return found
 
     def _prefers_probe(self, queues: tuple[str, ...], known: KnownLanes) -> bool:

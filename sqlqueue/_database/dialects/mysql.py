@@ -65,7 +65,8 @@ class MySQL(Database):
     """
 
     title = "MySQL"
-    driver = package = "pymysql"
+    driver = "pymysql"
+    package = "pymysql"
     poll_max = 0.3
     has_old_snapshots = True
     locks_duplicates = True

@@ -95,7 +95,8 @@ class PostgreSQL(Database):
     """
 
     title = "PostgreSQL"
-    driver = package = "psycopg"
+    driver = "psycopg"
+    package = "psycopg"
     insert = staticmethod(postgresql.insert)
     poll_max = 1.0
     writes_two_tables = True

@@ -63,7 +63,8 @@ class LockedKeys:
         self._groups: deque[list[Key]] = deque()
         """Each had a locked key when it was last tried, or is a half of one that had."""
         self._searching = threading.Lock()
-        self._recheck_at = self._wary_until = -math.inf
+        self._recheck_at = -math.inf
+        self._wary_until = -math.inf
 
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """

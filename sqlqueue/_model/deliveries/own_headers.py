@@ -89,7 +89,8 @@ def take_own_headers(delivery: Delivery) -> None:
         delivery.timeout = TIMEOUT.read(headers) or None
         delivery.callback_of = CALLBACK_OF.read(headers)
         delivery.failure_of = FAILURE_OF.read(headers)
-        delivery.findings = delivery.stored_findings = FINDINGS.read(headers)
+        delivery.findings = FINDINGS.read(headers)
+        delivery.stored_findings = delivery.findings
         delivery.has_steps = STEPS.read(headers)
         delivery.lineage = CHILD.read(headers)
         if REPLACES.name in headers:

@@ -69,7 +69,9 @@ class Group:
         """The shards on which no worker has failed yet."""
         self._main = MainThread(self._stop)
         self._changes: SimpleQueue[str] = SimpleQueue()
-        self._has_started = self._is_stopping = self._knows_shards = False
+        self._has_started = False
+        self._is_stopping = False
+        self._knows_shards = False
         self._exit_code = 0
         self.error: str | None = None
         """Why no worker could start."""

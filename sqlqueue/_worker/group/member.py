@@ -45,7 +45,9 @@ class Member:
         self.found_shards: tuple[str, ...] = ()
         self.crashes = crashes
         self.since = time.monotonic()
-        self.has_started = self.was_asked_to_stop = self.has_hung_up = False
+        self.has_started = False
+        self.was_asked_to_stop = False
+        self.has_hung_up = False
         self.reason: str | None = None
         """Why the worker has stopped, if it could tell."""
         self.error: str | None = None

@@ -39,7 +39,8 @@ class Reporter:
         self._events: deque[Event] = deque()
         self._sending = threading.Lock()
         self._has_logged = threading.Event()
-        self._has_started = self._has_ended = False
+        self._has_started = False
+        self._has_ended = False
         self._thread = threading.Thread(target=self._run, name="sqlqueue-report", daemon=True)
         listeners.add(forwarded, self._events.append)
         listeners.add([WorkerStarting], self._note_start)

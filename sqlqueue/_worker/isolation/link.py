@@ -44,7 +44,8 @@ class WorkerLink(Host):
         self._reported: RunState | None = None
         self.timeout_at = math.inf
         """When the timeout of the running handler ends. The worker learns of it with the next `report_state`."""
-        self._next_progress = self._progress_interval = 0.0
+        self._next_progress = 0.0
+        self._progress_interval = 0.0
         self._is_busy = threading.Event()
         threading.Thread(target=self._sync, name="sqlqueue-sync", daemon=True).start()
 

@@ -79,7 +79,8 @@ class QueueLoader:
         if name.endswith(".__main__"):  # multiprocessing would skip such a module
             main = ModuleType("__mp_main__")
             vars(main).update(runpy.run_module(name, run_name="__mp_main__", alter_sys=True))
-            sys.modules["__main__"] = sys.modules["__mp_main__"] = main
+            sys.modules["__main__"] = main
+            sys.modules["__mp_main__"] = main
         else:
             spawn.prepare(self.main)
         factory = pickle.loads(self.factory) if isinstance(self.factory, bytes) else self.factory

@@ -60,7 +60,8 @@ class WorkerHost(Host):
     ) -> None:
         self.store = parts.database.store
         self.shard = parts.database.shard
-        self.worker = self._name = settings.name
+        self.worker = settings.name
+        self._name = settings.name
         self.pid = os.getpid()
         self._parts = parts
         self._registry = parts.registry

@@ -59,7 +59,8 @@ class Settler:
         self._batches: set[int] = set()
         """Batches awaiting a fold."""
         self._settled = Settled()
-        self._has_freed_jobs = self._is_closing = False
+        self._has_freed_jobs = False
+        self._is_closing = False
 
     @property
     def unwritten(self) -> int:

@@ -222,7 +222,8 @@ class Slots:
             with self._guard:
                 self.given -= 1
         if held.started is not None:
-            held.took = busy_for = self._clock() - held.started
+            busy_for = self._clock() - held.started
+            held.took = busy_for
             if self._listeners.kinds:
                 self._listeners.emit_attempted(held.delivery, self._settings.name, outcome, held.took)
                 # Count the listeners too, or slow ones would make the worker prefetch and return jobs over and over.

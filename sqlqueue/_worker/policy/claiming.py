@@ -214,7 +214,9 @@ class ClaimPolicy:
         self._prefetch_until = -math.inf
         self._could_wait = 0
         """How many jobs have come since the last one that may not wait."""
-        self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
+        self._busy_since = math.inf
+        self._listening_since = math.inf
+        self._search_by = math.inf  # infinite while they do not apply
         self._was_woken = False
         self._wakes_others = False
         self._is_gated = False
@@ -222,7 +224,8 @@ class ClaimPolicy:
 
     def decide(self, now: float, load: Load) -> Action:
         if self._began is None:
-            self._began = self._last_found = now
+            self._began = now
+            self._last_found = now
         if (reason := self._reached_limit(now - self._began, load)) is not None:
             return Stop(reason)
         self._update_average(load)

@@ -59,8 +59,12 @@ class SettlePolicy:
     """
 
     def __init__(self) -> None:
-        self._began = self._not_before = -math.inf
-        self._retry_at = self._fold_at = self._fold_by = self._gather_until = math.inf
+        self._began = -math.inf
+        self._not_before = -math.inf
+        self._retry_at = math.inf
+        self._fold_at = math.inf
+        self._fold_by = math.inf
+        self._gather_until = math.inf
         self._is_urgent = False
 
     def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | WaitToSettle:
@@ -71,7 +75,8 @@ class SettlePolicy:
             held: all jobs of the worker that are not waiting for another try, the ended ones included.
         """
         if now >= self._fold_at or (is_closing and not ended and self._fold_at < math.inf):
-            self._fold_at = self._fold_by = math.inf
+            self._fold_at = math.inf
+            self._fold_by = math.inf
             return Fold()
         until = min(self._retry_at, self._fold_at)
         wake_at = 1

@@ -108,7 +108,8 @@ class _Bucket:
         self._connection = connection
         self._tables = tables
         self._list = list_of(throttle.key)
-        self._state = state = lock_state(connection, tables, key, pace_key(throttle.key))
+        state = lock_state(connection, tables, key, pace_key(throttle.key))
+        self._state = state
         self._journal = Journal(connection, tables, KeyKind.RATE)
         self._journal.read([key] if state.owner == OWNER else [])
         self._entry = self._journal[key] if state.owner == OWNER else None
