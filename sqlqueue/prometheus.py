@@ -302,7 +302,8 @@ class _Shards(Collector):
     def collect(self) -> list[Metric]:
         merged: dict[str, Metric] = {}
         for name, answer in ask_shards(self._collectors, lambda name: list(self._collectors[name].collect())).items():
-            for family in [_up(0)] if isinstance(answer, Exception) else answer:
+            families = [_up(0)] if isinstance(answer, Exception) else answer
+            for family in families:
                 total = merged.setdefault(family.name, Metric(family.name, family.documentation, family.type))
                 for sample in family.samples:
                     total.add_sample(sample.name, {**sample.labels, "shard": name}, sample.value)

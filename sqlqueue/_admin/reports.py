@@ -73,10 +73,10 @@ class Reports:
         self._registry.import_all()
         job = self._record(row)
         tables = self._database.tables
-        if f'"{STEPS.name}":' in str(row["headers"]):
+        if STEPS.is_in(row["headers"]):
             listing = partial(list_steps, tables=tables, job_id=id, shows_values=may_show_values(job, self._registry))
             job = replace(job, steps=self._database.read(listing))
-        if f'"{CHILD.name}":' in str(row["headers"]) and job.batch is not None:
+        if CHILD.is_in(row["headers"]) and job.batch is not None:
             job = replace(job, parent=self._database.read(partial(parent_of, tables=tables, batch=job.batch)))
         return self._database.read(lambda connection: explain(connection, tables, row, job))
 

@@ -128,7 +128,7 @@ def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) 
         return Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
     if row.deadline is not None and in_utc(row.deadline) <= now:
         message = f"the deadline passed before attempt {row.attempts + 1} could start"
-        if STEPS.name in str(row.headers):
+        if STEPS.is_in(row.headers):
             message = "the deadline passed before the job had finished its steps and waits"
         return Failure(Reason.DEADLINE_EXCEEDED, None, message)
     return None

@@ -41,8 +41,10 @@ def find_limits(
     for name, queue in {(job.name, job.queue) for job in deliveries}:
         if found := _limiting_layers(registry, name, queue):
             layers[name, queue] = found
+    if not layers:
+        return
     until = clock() + KEY_FUNCTIONS_SECONDS
-    for delivery in deliveries if layers else ():
+    for delivery in deliveries:
         if (delivery.name, delivery.queue) in layers and clock() < until:
             with suppress(BaseException):  # it is raised again in the run, where it is the job's failure
                 contextvars.copy_context().run(_set_limits, registry, delivery, layers[delivery.name, delivery.queue])

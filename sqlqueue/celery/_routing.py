@@ -65,7 +65,8 @@ def is_own_broker(app: Celery, connection: kombu.Connection) -> bool:
         return False
     settings = {"port": conf.broker_port, "virtual_host": conf.broker_vhost, "transport": conf.broker_transport}
     for setting in (conf.broker_write_url, conf.broker_read_url):
-        for url in setting.split(";") if isinstance(setting, str) else setting or [None]:
+        urls = setting.split(";") if isinstance(setting, str) else setting
+        for url in urls or [None]:
             if _address(kombu.Connection(url, ssl=connection.ssl, **settings)) == _address(connection):
                 return True
     return False

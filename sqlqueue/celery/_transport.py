@@ -143,7 +143,8 @@ def is_database(given: kombu.Connection) -> bool:
 
 
 def label_of(queue: Queue | None) -> str:
-    sources = [parts_of(shard).database.source for shard in ([] if queue is None else each_shard(queue))]
+    shards = [] if queue is None else each_shard(queue)
+    sources = [parts_of(shard).database.source for shard in shards]
     return ";".join(broker_label(source) for source in sources if source is not None) or f"{NAME}://"
 
 

@@ -290,7 +290,8 @@ def enter_project() -> None:
     if "started_in" in context.obj:  # child processes inherit it, and the directory too
         return
     context.obj["started_in"] = None
-    sources = {name: _given(name) for name in (["url"] if _names_tables(context) else ["app", "url"])}
+    names = ["url"] if _names_tables(context) else ["app", "url"]
+    sources = {name: _given(name) for name in names}
     given = {name: None if found is None else found[0] for name, found in sources.items()}
     if (root := find_root(given, partial(tell, logging.WARNING))) is None:
         return

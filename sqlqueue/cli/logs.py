@@ -176,11 +176,14 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
         if not configured and root.level == logging.WARNING:
             undo.callback(root.setLevel, root.level)
             root.setLevel(logging.INFO)
+        loggers = [library]
         if as_json:
-            logging.getLogger("py.warnings").disabled = False
+            warnings_logger = logging.getLogger("py.warnings")
+            warnings_logger.disabled = False
+            loggers.append(warnings_logger)
             logging.captureWarnings(True)
             undo.callback(logging.captureWarnings, False)
-        for logger in (library, logging.getLogger("py.warnings")) if as_json else (library,):
+        for logger in loggers:
             if not logger.handlers:
                 logger.addHandler(own)
                 undo.callback(logger.removeHandler, own)

@@ -156,7 +156,9 @@ class MetricFiles:
         known = self._own_gauges
         self._own_gauges = {}
         for family in here:
-            for sample in family.samples if family.type == "gauge" else ():
+            if family.type != "gauge":
+                continue
+            for sample in family.samples:
                 key = (sample.name, *sorted(sample.labels.items()))
                 previous, set_at = known.get(key, (0.0, 0.0))
                 if sample.value != previous:

@@ -183,7 +183,8 @@ class FailedJobs:
         if skip_cancelled:
             groups = filter(None, map(self._without_cancelled, groups))
         for group in groups:
-            for ids in [group] if rate is None else [[number] for number in group]:
+            parts = [group] if rate is None else [[number] for number in group]
+            for ids in parts:
                 if rate is not None and report.jobs:
                     time.sleep(1 / rate)
                 if count := self._retry(ids, cutoff, to_queue, report):

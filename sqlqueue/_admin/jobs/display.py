@@ -62,7 +62,9 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
     yield TimelineEntry(job.created_at, "pushed")
     previous = 0
     events: list[AttemptError | StepInfo] = [*job.errors, *job.steps]
-    for event in sorted(events, key=partial(_time_of, job.steps)) if job.steps else events:
+    if job.steps:
+        events.sort(key=partial(_time_of, job.steps))
+    for event in events:
         if isinstance(event, StepInfo):
             yield replace(_step_entry(event, job), step=event)
             if event.kind == Kind.STEP and event.state == "done":

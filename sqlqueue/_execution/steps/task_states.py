@@ -80,7 +80,9 @@ def awaited_by(future: Future) -> list[Future]:
 
 
 def _members_of_group(future: Future) -> Iterable[Future]:
-    for frame in frames_of_coroutine(future.get_coro()) if isinstance(future, asyncio.Task) else ():
+    if not isinstance(future, asyncio.Task):
+        return ()
+    for frame in frames_of_coroutine(future.get_coro()):
         if frame.f_code.co_qualname == "TaskGroup.__aexit__" and frame.f_globals.get("__name__") in GROUP_MODULES:
             return getattr(frame.f_locals.get("self"), "_tasks", ())
     return ()

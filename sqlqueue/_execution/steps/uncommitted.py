@@ -116,7 +116,9 @@ class _Watch:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         session_watcher.reset(self._token)
         self._owners += self._sessions.stop_watching(self._function)
-        for owner in self._owners if isinstance(error, Exception) else ():
+        if not isinstance(error, Exception):
+            return
+        for owner in self._owners:
             is_own_transaction = owner.get_transaction() not in self._open_before
             if self._function.policy is not None and is_own_transaction and not self._run.is_async:
                 owner.rollback()  # or the next try would commit both writes

@@ -37,6 +37,12 @@ class OwnHeader(NamedTuple, Generic[T]):
     def entry(self, value: T) -> dict[str, str]:
         return {self.name: self.encode(value)}
 
+    def is_in(self, stored: object) -> bool:
+        """
+        Whether the text of the column `headers` has this header. It is not parsed, so it may be damaged.
+        """
+        return f'"{self.name}":' in str(stored)
+
     def read(self, headers: Mapping[str, object]) -> T:
         return self.decode(str(headers.get(self.name, "")))
 
