@@ -105,10 +105,8 @@ class Services:
         self.consumer = consumer
         ended = EndedJobs(environment.new_wakeup())
         self.ended = ended
-        listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
-        self.listener = listener
-        pulse = Pulse(settings, clock, database, parts.schedules)
-        self.pulse = pulse
+        self.listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
+        self.pulse = Pulse(settings, clock, database, parts.schedules)
         reporter = OutcomeReporter(settings.name, listeners, in_flight)
         self.reporter = reporter
 
@@ -127,10 +125,9 @@ class Services:
         intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
         self.intake = intake
         refusals = Refusals(settings.lease, grace.seconds_for_outages)
-        settler = Settler(
+        self.settler = Settler(
             settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, refusals, ended, wakeup
         )
-        self.settler = settler
         self.claimer = Claimer(
             settings,
             environment,
@@ -138,27 +135,42 @@ class Services:
             consumer,
             intake,
             slots,
-            settler,
+            self.settler,
             outages,
             grace,
-            listener,
-            pulse,
+            self.listener,
+            self.pulse,
             self._finish,
         )
+        self._make_upkeep(environment, restart or partial(self.stop, "restart"), wakeup.set)
 
-        restart = restart or partial(self.stop, "restart")
-        cancel = Controls(database, registry, consumer.repairs.follow_up).cancel
+    def _make_upkeep(self, environment: Environment, restart: Callable[[], object], wake: Callable[[], None]) -> None:
+        settings = self._settings
+        parts = self._parts
+        database = parts.database
+        consumer = self.consumer
+        clock = environment.clock
+        cancel = Controls(database, parts.registry, consumer.repairs.follow_up).cancel
+        has_isolated_jobs = cache(self.host.has_isolated_jobs)
         self.controls = Steering(
-            database, pulse, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel
+            database, self.pulse, consumer.finder, self.in_flight, restart, wake, has_isolated_jobs, cancel
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(database, in_flight, pulse, clock, grace.seconds)
-        self._row = Heartbeat(settings, database, registry, in_flight, listener, outages)
-        repairer = Repairer(consumer.repairs, pulse, clock, wakeup.set)
-        self._repairer = repairer
-        held_up = HeldUpWork(settings.queues, database, consumer, intake, settler, reporter, repairer, self.scheduler)
-        self.vanished = VanishedWorkers(settings.name, database, clock, held_up, grace.seconds_for_outages)
-        self._make_loops(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
+        self.chores = Maintenance(database, self.in_flight, self.pulse, clock, self._grace.seconds)
+        self._row = Heartbeat(settings, database, parts.registry, self.in_flight, self.listener, self.outages)
+        self._repairer = Repairer(consumer.repairs, self.pulse, clock, wake)
+        held_up = HeldUpWork(
+            settings.queues,
+            database,
+            consumer,
+            self.intake,
+            self.settler,
+            self.reporter,
+            self._repairer,
+            self.scheduler,
+        )
+        self.vanished = VanishedWorkers(settings.name, database, clock, held_up, self._grace.seconds_for_outages)
+        self._make_loops(environment, self.chores.tasks(self._repairer, self.vanished, parts.keep_failed))
 
     def _make_loops(self, environment: Environment, chores: list[Task]) -> None:
         """
