@@ -133,7 +133,7 @@ def _left_to_install(context: AutogenContext, tables: Iterable[TableName]) -> se
         may_be_ours = has_columns(schema, f"{prefix}controls", CONTROL_COLUMNS)
         return may_be_ours and find_version(context.connection, prefix, schema) is not None
 
-    suffixes = [*(table.name for table in build_tables(None, prefix="").all), _citus.NAME]
+    suffixes = [*(table.name for table in build_tables(metadata=None, prefix="").all), _citus.NAME]
     declared = _declared_tables(context)
     left = set()
     for schema, name in tables:

@@ -204,7 +204,7 @@ class Operations:
 
 @_replaced_by("write_revision()")
 def render_operations(tables: Any) -> Operations:
-    code = _module("install._code").upgrade_code(tables, None)
+    code = _module("install._code").upgrade_code(tables, after=None)
     return Operations(code.upgrade, code.downgrade, (code.imports,))
 
 

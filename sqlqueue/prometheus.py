@@ -285,7 +285,10 @@ class _Queues(Collector):
         emptied = [name for name in self._seen if name not in stats]
         self._seen = dict.fromkeys([*emptied, *stats][-MAX_REMEMBERED_QUEUES:])
         names = {*stats, *self._seen, *parts_of(self._queue).registry.queues()}
-        return [stats.get(name) or QueueStats(name, 0, 0, 0, 0, None) for name in sorted(names)]
+        return [
+            stats.get(name) or QueueStats(name, pending=0, delayed=0, reserved=0, total=0, oldest_due=None)
+            for name in sorted(names)
+        ]
 
 
 class _Shards(Collector):

@@ -213,10 +213,10 @@ class JobSource:
 
         On a new connection the first takes several times as long: the server has to load its catalogs and make a plan.
         """
-        _, wanted = self._finder.announced(Lane("", 0), replace(request, limit=0))
+        _, wanted = self._finder.announced(Lane("", priority=0), replace(request, limit=0))
         for mark in (None, (FAR, 0)):
             claim = Claim(self._transition(connection), request, self._clock)
-            claim.take_announced(Lane("", 0), replace(wanted, after=mark))
+            claim.take_announced(Lane("", priority=0), replace(wanted, after=mark))
 
     def due_in(self, queues: Sequence[str]) -> float | None:
         """

@@ -63,7 +63,7 @@ def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Seq
             _send(connection, cursor, statement, parameters)
             return cursor.fetchall()
     except BaseException as error:
-        _raise_translated(connection, error, statement, parameters, None)
+        _raise_translated(connection, error, statement, parameters, cursor=None)
 
 
 def _send(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:

@@ -63,10 +63,10 @@ def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[s
         driver = victim.connection.dbapi_connection
         with closing(driver):  # type: ignore[type-var]
             try:
-                if mark_session(driver, engine.dialect, owner, None) is None:
+                if mark_session(driver, engine.dialect, owner, before=None) is None:
                     return Note(POOLER, kind.pooler_advice)
                 victim.execute(sa.select(1))
-                if sessions := database.read(lambda connection: sessions_of(connection, owner, 0)):
+                if sessions := database.read(lambda connection: sessions_of(connection, owner, seconds=0)):
                     database.read(lambda connection: end_session(connection, next(iter(sessions))))
                     return None
                 if engine.url.username == database.engine.url.username and kind.may_lack_named_locks:

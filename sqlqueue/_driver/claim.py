@@ -144,7 +144,9 @@ def probe_claim(connection: sa.Connection, tables: Tables) -> None:
     """
     Send a claim that matches no row, so that a server that refuses claims raises its error.
     """
-    lease_due(connection, tables, Lease("", "", 0, time.monotonic()), ClaimFilter("", 0, 0))
+    lease_due(
+        connection, tables, Lease("", "", seconds=0, began=time.monotonic()), ClaimFilter("", priority=0, limit=0)
+    )
     # Without candidates, some dialects send no UPDATE.
     connection.execute(sa.update(tables.jobs).where(tables.jobs.c.id == 0).values(attempts=tables.jobs.c.attempts))
 

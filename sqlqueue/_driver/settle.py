@@ -155,9 +155,9 @@ def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[Relea
         if len(ids) == 1:
             single.append({**values, "row": ids[0]})
         else:
-            connection.execute(_releasing(tables, database, True), {**values, "ids": ids})
+            connection.execute(_releasing(tables, database, are_several=True), {**values, "ids": ids})
     if single:  # some drivers send these in one round trip
-        connection.execute(_releasing(tables, database, False), single)
+        connection.execute(_releasing(tables, database, are_several=False), single)
 
 
 @built_once

@@ -84,7 +84,12 @@ def cancel_job(transition: Transition, id: int) -> bool:
             return False
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
     is_leased = row.lease_end is not None
-    ending = ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.holder if is_leased else None)
+    ending = ending_of(
+        row,
+        row.priority,
+        Failure(Reason.CANCELLED, error_class=None, message=CANCELLED),
+        row.holder if is_leased else None,
+    )
     if transition.remove([ending]):
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
     if ending.has_steps:

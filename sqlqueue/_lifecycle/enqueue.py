@@ -64,7 +64,7 @@ def enqueue(
         return Written(1, Pushed(id, created=True), [(plain[0], id)])
     if len(plain) == len(items):
         insert_jobs(connection, tables, plain, wakes, [STANDALONE] * len(plain))
-        return Written(len(plain), None, [(job, None) for job in plain])
+        return Written(len(plain), pushed=None, created=[(job, None) for job in plain])
     writer = _Writer(connection, tables, wakes)
     written = writer.write(items)
     writer.end_empty_batches()

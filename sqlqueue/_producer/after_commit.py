@@ -129,7 +129,7 @@ def following(connection: sa.Connection) -> Iterator[OpenTransaction]:
     """
     Collect what has to follow the pushes on a Connection whose commit is ours. Call `committed` after it.
     """
-    _own[connection] = OpenTransaction(None, None, False)
+    _own[connection] = OpenTransaction(connection=None, tables=None, wakes=False)
     try:
         yield _own[connection]
     finally:

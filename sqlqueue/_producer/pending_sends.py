@@ -41,7 +41,7 @@ class _PendingSends:
     def __init__(self, root: SessionTransaction) -> None:
         self.sends: deque[_Send] = deque()
         self.has_released_savepoint = False
-        self.unwritten = OpenTransaction(None, None, False)
+        self.unwritten = OpenTransaction(connection=None, tables=None, wakes=False)
         """Counts each send as a push, for the warning about pushes that are never committed."""
         self.unwritten.ending = finalize(root, self.unwritten.forgotten)
 

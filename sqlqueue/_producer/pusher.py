@@ -277,7 +277,7 @@ class Pusher(Router):
         Return the payload of a queued job, if the caller's transaction can see it.
         """
         if (pusher := self.routed(session, "push", [shard])) is not self:
-            return pusher.payload_of(session, id, None)
+            return pusher.payload_of(session, id, shard=None)
         query = sa.select(self.tables.jobs.c.payload).where(self.tables.jobs.c.id == id)
         return None if self.recipient(session) is not None else self.connection(session, "push").scalar(query)
 

@@ -90,7 +90,7 @@ def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Seq
             if isinstance(first, BoundJob):
                 jobs.append((firing, time, work))
             elif (id := _push_batch(connection, pusher, work)) is None:
-                firing.skip(time, KEY_TAKEN, None)
+                firing.skip(time, KEY_TAKEN, obstacle=None)
             else:
                 firing.last = LastRun(id, is_batch=True)
                 firing.has_pushed = True

@@ -233,7 +233,7 @@ class Worker:
         Raises:
             RuntimeError: it is running already.
         """
-        self._start(None)
+        self._start(host=None)
 
     def _start(self, host: asyncio.Task[None] | None) -> _Run | None:
         if QueueLoader.is_loading:  # the application starts a worker on import, and this is a child of that worker

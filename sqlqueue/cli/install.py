@@ -90,7 +90,7 @@ def install(
     tables = tables_of(queue)
     start = started_in() or Path.cwd()
     queue_directory = Path.cwd()
-    lines = f"{UNKNOWN_HISTORY}\n{upgrade_code(tables, None)}"
+    lines = f"{UNKNOWN_HISTORY}\n{upgrade_code(tables, after=None)}"
     try:
         with _open_project(_locate(start, directory, files, section), queue) as project:
             code, existing = plan_upgrade(project, tables)

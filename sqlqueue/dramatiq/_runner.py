@@ -127,7 +127,7 @@ class Runner:
         # Twice, as an actor may send to a queue that was just checked.
         while empty_rounds < 2 and self.is_alive() and not self.paused and self._error is None:
             names = self._queues() & self._broker.get_declared_queues()
-            is_empty = all(shard.wait_empty(0, name) for name in names)
+            is_empty = all(shard.wait_empty(timeout=0, queue=name) for name in names)
             empty_rounds = empty_rounds + 1 if is_empty else 0
             if not is_empty:
                 time.sleep(POLL_SECONDS)

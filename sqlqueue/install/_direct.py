@@ -66,7 +66,7 @@ def repair(op: Any, *, prefix: str = "sqlqueue_", schema: str | None = None) -> 
     Does nothing with `--sql`, which does not ask the database.
     """
     if not op.get_context().as_sql:
-        _repair(op, build_tables(None, prefix=prefix, schema=schema))
+        _repair(op, build_tables(metadata=None, prefix=prefix, schema=schema))
 
 
 def _repair(op: Any, tables: Tables) -> list[Defect]:

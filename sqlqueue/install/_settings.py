@@ -93,7 +93,7 @@ def _from_files(location: Location) -> Project | None:
         if location.files or location.section:
             file = location.ini or location.toml or ini
             raise InstallError(f"{file} has no script_location in the section [{location.section or SECTION}]")
-        return _read_project(Path("migrations", INI), Path("migrations", TOML), None, current)
+        return _read_project(Path("migrations", INI), Path("migrations", TOML), section=None, started_in=current)
 
 
 def _read_project(ini: Path, toml: Path, section: str | None, started_in: Path) -> Project | None:

@@ -67,7 +67,7 @@ class PermitDesk:
         self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
         """One for each database, so that a shard that does not answer holds up no other."""
         self._waiting: list[_Ticket] = []
-        self._refusal = _Refusal(None, (0, 0), -math.inf, None)
+        self._refusal = _Refusal(question=None, position=(0, 0), until=-math.inf, answer=None)
 
     def ask(self, store: Store, host: Host, throttles: frozenset[Throttle], job: Delivery) -> Answer | None:
         """

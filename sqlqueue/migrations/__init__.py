@@ -83,7 +83,7 @@ def _create(op: Resumable, prefix: str, schema: str | None) -> None:
 def _upgrade_unversioned(op: Resumable, prefix: str, schema: str | None) -> None:
     # Record version 0 first: after an interruption, the columns would no longer identify it.
     op.execute(_forget_version(prefix, schema))
-    record_version(op.execute, op.get_context().dialect.name, 0, prefix, schema)
+    record_version(op.execute, op.get_context().dialect.name, version=0, prefix=prefix, schema=schema)
     v0.upgrade(op, prefix, schema)
     v0.upgrade_keys(op, prefix, schema)
     op.execute(_change_version(1, prefix, schema))

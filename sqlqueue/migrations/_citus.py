@@ -128,7 +128,7 @@ def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) 
 
 def _installation(connection: sa.Connection, prefix: str, schema: str | None, tables: list[str]) -> str:
     name = _quoted(connection, schema, f"{prefix}{NAME}")
-    trigger = _quoted(connection, None, f"{prefix}{NAME}")
+    trigger = _quoted(connection, schema=None, name=f"{prefix}{NAME}")
     # Only row triggers can be deferred. The setting limits them to one call in a transaction, and a savepoint's
     # rollback undoes both.
     has_fired = f"current_setting('sqlqueue.{NAME}', true) = $name${name}$name$"

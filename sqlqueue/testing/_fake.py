@@ -167,7 +167,7 @@ class Pushes(Recorded[PushedJob]):
         """
         Record `queue.schedules.set`. The queue calls this.
         """
-        jobs = tuple(self._record(0, job) for job in jobs_in(schedule.work()))
+        jobs = tuple(self._record(id=0, job=job) for job in jobs_in(schedule.work()))
         rule = shown_rule(schedule.rule.text)
         self.schedules[schedule.name] = RecordedSchedule(rule, jobs, schedule.catch_up, schedule.overlap)
 

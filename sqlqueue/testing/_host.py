@@ -98,7 +98,7 @@ class KitHost(WorkerHost):
         if can_await():
             await_only(_in_task(work(ended=outcomes.append, lifespan=self._lifespan, blocking_calls=GREENLET_CALLS)))
         else:
-            calls = BlockingCalls(0)
+            calls = BlockingCalls(max_threads=0)
             run = partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, blocking_calls=calls)
             self._loop.start(run, lambda _: calls.close())
             calls.serve()

@@ -224,7 +224,7 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     runs = InlineRuns(records, errors)
     try:
         with ExitStack() as stack:
-            for shard in shards_on(queue, None, "inline"):
+            for shard in shards_on(queue, on=None, method="inline"):
                 interceptor = stack.enter_context(closing(_Inline(shard, records, errors)))
                 stack.enter_context(parts_of(shard).pusher.intercepted_by(interceptor))
             yield runs

@@ -40,7 +40,7 @@ def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType
         scope.callback(session.close)
         assert isinstance(session, Session)
         if database.shard is not None:
-            scope.enter_context(pinned(session, database.shard, None))
+            scope.enter_context(pinned(session, database.shard, engine=None))
             if is_sharded(session):
                 session.bind_shard(database.shard, outer)  # type: ignore[attr-defined]
         sa.event.listen(session, "after_begin", _note_savepoint)
@@ -65,7 +65,7 @@ def _note_savepoint(session: Session, transaction: SessionTransaction, connectio
 
 def _open(outer: sa.Connection, kind: SessionType, factory: Any, scope: ExitStack) -> HandlerSession:
     if issubclass(kind, sa.Connection):  # a session that the handler does not see keeps the savepoint
-        return HandlerSession(outer, _session_on(outer, Session, None))
+        return HandlerSession(outer, _session_on(outer, Session, factory=None))
     session = checked_session(_session_on(outer, kind, factory))
     if isinstance(factory, scoped_session):
         scope.enter_context(_replaced(factory.registry, session))
@@ -81,7 +81,7 @@ def _open_async(outer: sa.Connection, kind: SessionType, factory: Any, scope: Ex
         )
     connection = AsyncConnection(AsyncEngine(outer.engine), outer)
     if issubclass(kind, AsyncConnection):
-        return HandlerSession(connection, _session_on(outer, Session, None))
+        return HandlerSession(connection, _session_on(outer, Session, factory=None))
     session = _session_on(connection, kind, factory)
     if isinstance(factory, async_scoped_session):
         scope.enter_context(registered(factory, session))

@@ -121,7 +121,7 @@ class _RowlessWorker(SteppedWorker):
     """
 
     def __init__(self, queue: Queue) -> None:
-        super().__init__(queue, TargetDatabase(parts_of(queue).database, None))
+        super().__init__(queue, TargetDatabase(parts_of(queue).database, on=None))
         self.host.store = None
         self.host.ignores_limits = True
 

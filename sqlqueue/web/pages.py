@@ -86,7 +86,7 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     paused = set(view.queue.paused())
     rows = []
     for name in sorted({*stats, *paused, *done, *(failed or ())}):
-        row = stats.get(name) or QueueStats(name, 0, 0, 0, 0, None)
+        row = stats.get(name) or QueueStats(name, pending=0, delayed=0, reserved=0, total=0, oldest_due=None)
         rows.append(
             {
                 "name": name,
@@ -147,7 +147,7 @@ def _batch(view: View) -> Rendering:
     id = view.path["id"]
     if (batch := view.queue.batches.get(id)) is None:
         raise NotFound(f"There is no batch {id}. Batches are kept for 30 days after they have finished.")
-    members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, None)
+    members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, before_id=None)
     parent = view.read(partial(parent_of, batch=id)) if is_of_join(batch.name) else None
     values = {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, "parent": parent}
     return "batch.html", values | members

@@ -132,7 +132,7 @@ def _remove(job: Job[..., Any], arguments: dict[str, Any], name: str) -> None:
 
 def _in_library_json(job: Job[..., Any], name: str, value: object, old: JSON) -> JSON:
     if not isinstance(job, Task) or job.hooks is None:
-        encoded, types = _encoded(job, name, value, old, None)
+        encoded, types = _encoded(job, name, value, old, old_types=None)
         if types:
             raise ArgumentError(f"{job.name}: the message of a task cannot store the types in {shown_name(name)}")
         return encoded

@@ -146,10 +146,10 @@ class ChangedRetries:
         columns = self._new_columns(job, changes) if changes.changes_arguments else {}
         if changes.from_step is not None:
             rewind = plan_rewind(connection, self._tables, id, changes.from_step)
-            return RetryPlan(job.failed_at, bool(job.has_steps), rewind, columns, None)
+            return RetryPlan(job.failed_at, bool(job.has_steps), rewind, columns, warning=None)
         replayed = find_stored_errors(connection, self._tables, [failed.id == id])
         warning = describe_replay(replayed, self._database.shard) if replayed else None
-        return RetryPlan(job.failed_at, bool(job.has_steps), None, columns, warning)
+        return RetryPlan(job.failed_at, bool(job.has_steps), rewind=None, columns=columns, warning=warning)
 
     def _new_columns(self, job: sa.Row[Any], changes: RetryChanges) -> dict[str, str | None]:
         payload = changed_payload(

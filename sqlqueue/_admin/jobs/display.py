@@ -71,16 +71,16 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
                 previous = 0  # a completed step resets the attempts
             continue
         if event.attempt <= previous:
-            yield TimelineEntry(None, "retried from the failed jobs")
+            yield TimelineEntry(at=None, title="retried from the failed jobs")
         yield from _unrecorded(previous + 1, event.attempt - 1)
         yield TimelineEntry(event.failed_at, f"attempt {event.attempt} failed", "retrying", event.worker, event.error)
         previous = event.attempt
     is_last_recorded = bool(job.errors) and previous == job.attempts
     if job.has_checkpoint and job.state not in FINISHED:
-        yield TimelineEntry(None, "has saved a checkpoint, from which it resumes", "done")
+        yield TimelineEntry(at=None, title="has saved a checkpoint, from which it resumes", state="done")
     if job.finished_at is None and job.state != "running":
         if job.last_error and not is_last_recorded and job.attempts:
-            yield TimelineEntry(None, "an earlier attempt failed", "retrying", error=str(job.last_error))
+            yield TimelineEntry(at=None, title="an earlier attempt failed", state="retrying", error=str(job.last_error))
         return
     if isinstance(job.attempts, int):  # damaged rows hold anything
         yield from _unrecorded(previous + 1, job.attempts - 1)
@@ -146,7 +146,7 @@ def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
 def _unrecorded(first: int, last: int) -> Iterator[TimelineEntry]:
     if first <= last:
         attempts = f"attempt {first}" if first == last else f"attempts {first} to {last}"
-        yield TimelineEntry(None, f"no record of {attempts}")
+        yield TimelineEntry(at=None, title=f"no record of {attempts}")
 
 
 def timestamp_of(job: JobRecord) -> datetime:

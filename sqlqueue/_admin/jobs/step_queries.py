@@ -105,7 +105,7 @@ def open_waits(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]
     found: defaultdict[int, list[StepInfo]] = defaultdict(list)
     for ids in in_groups(job_ids):
         for row in connection.execute(query.where(steps.job_id.in_(ids))):
-            found[row.job_id].append(_step_info(row, None))
+            found[row.job_id].append(_step_info(row, result=None))
     return {id: tuple(waits) for id, waits in found.items()}
 
 

@@ -49,7 +49,7 @@ def prune_finished(database: QueueDatabase) -> bool:
     def delete(connection: sa.Connection, ids: Sequence[int]) -> None:
         delete_steps(connection, tables, delete_expired(connection, tables, ids))
 
-    return _prune(database, tables.finished.c.expires_at, 0, delete)
+    return _prune(database, tables.finished.c.expires_at, seconds=0, delete=delete)
 
 
 def prune_failed(database: QueueDatabase, seconds: float) -> bool:

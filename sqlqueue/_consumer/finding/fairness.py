@@ -128,7 +128,7 @@ class FairLane:
         self._keys[key] = min(self._keys.get(key, START), (in_utc(row.due), 0))
 
     def _find_keyless(self, connection: sa.Connection, since: datetime) -> list[tuple[Position, str]]:
-        rows = connection.execute(_keyless(self._tables, False), self._keyless_values((since, 0), 1, ()))
+        rows = connection.execute(_keyless(self._tables, locks=False), self._keyless_values((since, 0), 1, ()))
         return [((row.available_at, row.id), self._keyless) for row in rows]
 
     def _keyless_values(self, position: Position, count: int, skip: Sequence[int]) -> dict[str, Any]:

@@ -86,7 +86,7 @@ class Finder:
         queues = tuple(request.queues)
         known = self._known.get(queues)
         if must_search:
-            return Plan(request, known, [], True, lookahead)
+            return Plan(request, known, [], may_search=True, lookahead=lookahead)
         lanes: list[Lane] = []
         pause = 0.0 if known is None else self._budget.pause(("lanes", queues))
         may_search = not (pause and request.best_effort)
@@ -151,7 +151,7 @@ class Finder:
         """
         known = self._known.get(tuple(request.queues))
         found = known and known.find(lane.queue, lane.priority)
-        mark = known.mark(found, True) if known and found else None
+        mark = known.mark(found, prefetch=True) if known and found else None
         never_rerun = {*request.never_rerun, *request.chunk_sizes}
         options: dict[str, Any] = {"prefetch": True, "plain": True, "asks_for_keys": False, "never_rerun": never_rerun}
         return found or lane, ClaimFilter(lane.queue, lane.priority, request.limit, mark, **options)

@@ -392,7 +392,7 @@ class PostgreSQL(Database):
         return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=next_at)
 
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
-        self._insert_rows(connection, table, rows, None)
+        self._insert_rows(connection, table, rows, update=None)
 
     def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
         (key,) = table.primary_key.columns

@@ -73,7 +73,7 @@ async def _in_thread(layer: Layer, context: JobContext, call_next: CallNext) -> 
 
 
 def _on_loop(loop: HandlerLoop | None, layer: Layer, context: JobContext, call_next: CallNext) -> Any:
-    calls = BlockingCalls(0)  # the handler stays in this thread
+    calls = BlockingCalls(max_threads=0)  # the handler stays in this thread
     return await_on(loop, call_layer_async(layer, context, partial(calls.run, call_next)), calls)
 
 
@@ -84,7 +84,7 @@ def await_on(loop: HandlerLoop | None, work: Awaitable[Any], calls: BlockingCall
     if loop is None:
         with closing(HandlerLoop()) as own:
             return await_on(own, work, calls)
-    served = calls or BlockingCalls(0)
+    served = calls or BlockingCalls(max_threads=0)
     result: Future[Any] = Future()
     loop.start(partial(_resolve, result, lambda: work), lambda task: served.close())
     served.serve()

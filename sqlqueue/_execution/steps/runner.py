@@ -92,14 +92,14 @@ class RunSteps:
         return await self._perform_async(Kind.STEP, name, partial(self._calls.call_async, function), function)
 
     def wait(self, request: WaitRequest, /) -> Any:
-        self._reach(request.kind, request.name, None)
+        self._reach(request.kind, request.name, function=None)
         return self._perform(request.kind, request.name, partial(self._waits.check, request))
 
     async def wait_async(self, request: WaitRequest, /) -> Any:
         async def check(step: Step) -> Any:
             return await self._turns.in_thread(partial(self._waits.check, request, step))
 
-        return await self._perform_async(request.kind, request.name, check, None)
+        return await self._perform_async(request.kind, request.name, check, function=None)
 
     def current_time(self) -> datetime:
         return self._history.database_time() + timedelta(seconds=self._run.delivery.clock_offset)

@@ -88,7 +88,7 @@ def _value_key(head_key: str, number: int) -> str:
 
 
 def _is_value_of(tables: Tables, head_key: str) -> sa.ColumnElement[bool]:
-    return tables.signals.c.key.between(_value_key(head_key, 0), _value_key(head_key, 10**DIGITS - 1))
+    return tables.signals.c.key.between(_value_key(head_key, number=0), _value_key(head_key, 10**DIGITS - 1))
 
 
 def _take_oldest(connection: sa.Connection, tables: Tables, head_key: str, job_id: int) -> str | None:

@@ -317,7 +317,7 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, exclusive: bo
         return owner
     # The job must not start before the caller commits: it would not see what the caller has written, and this push,
     # which should make it run again, would have been dropped as a duplicate.
-    locked = connection.execute(_look_locked(tables, False), {"taken": key}).one_or_none()
+    locked = connection.execute(_look_locked(tables, exclusive=False), {"taken": key}).one_or_none()
     return owner if locked is not None and (locked.job_id, locked.owner) == (seen.job_id, seen.owner) else None
 
 

@@ -121,7 +121,7 @@ def rival_queries(
             f"SELECT 1 FROM {table_name(connection, tables.jobs)} AS keyed{hint(tables.fair_index)}"
             " WHERE keyed.fair_key > :low AND keyed.fair_key < :high ORDER BY keyed.fair_key LIMIT 1"
         )
-    return queries, {"prefix": prefix, "own": waiter_key(limit.key, priority, 0), "low": low, "high": high}
+    return queries, {"prefix": prefix, "own": waiter_key(limit.key, priority, id=0), "low": low, "high": high}
 
 
 def waiters_in_turn(

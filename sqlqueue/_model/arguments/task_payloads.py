@@ -97,7 +97,7 @@ def read_task(payload: Mapping[str, Any]) -> StoredTask:
     """
     if (entry := task_entry(payload)) is None:
         arguments = with_types(payload, "the task")
-        return StoredTask(list(arguments.pop(REST, ())), arguments, None, {})
+        return StoredTask(list(arguments.pop(REST, ())), arguments, message=None, entry={})
     if entry.get("version") != VERSION:
         raise ArgumentError("the task's message needs a newer version of sqlqueue")
     try:

@@ -101,7 +101,7 @@ def _encode_typed(value: Any, levels: int) -> Typed:
 
 def _encode_key(key: Any, levels: int) -> Any:
     plain = as_base(key)
-    return plain if type(plain) is str else Typed(None, _hashable(_encode(plain, levels - 1)))
+    return plain if type(plain) is str else Typed(name=None, content=_hashable(_encode(plain, levels - 1)))
 
 
 def _hashable(encoded: Any) -> Any:

@@ -87,7 +87,7 @@ class PushTarget(Protocol):
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
 
 
-NOTHING = Pushed(0, created=False)
+NOTHING = Pushed(id=0, created=False)
 
 
 class Pushable(ABC):

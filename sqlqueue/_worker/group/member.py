@@ -124,13 +124,13 @@ class Member:
                     case Ended(reason):
                         self.reason = reason
                         self._silence = None
-                        self._expect_exit(0)
+                        self._expect_exit(after=0)
                     case Shards(names):
                         self.found_shards = names
-                        self._expect_exit(0)
+                        self._expect_exit(after=0)
                     case Failed(error):
                         self.error = error
-                        self._expect_exit(0)
+                        self._expect_exit(after=0)
         except EOFError:
             self.has_hung_up = True
 

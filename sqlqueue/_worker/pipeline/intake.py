@@ -82,7 +82,7 @@ class Intake:
         # No series under an old snapshot, which would keep the row of every hold.
         room = 0 if self._consumer.watch.is_on else self._series.room + ending
         prefetch = min(count, MAX_GATED_PREFETCH)
-        return self.request(0, prefetch=prefetch, max_series=room, series_length=self._series.policy.length)
+        return self.request(limit=0, prefetch=prefetch, max_series=room, series_length=self._series.policy.length)
 
     def request(self, limit: int, **options: Any) -> ClaimRequest:
         settings = self._settings

@@ -278,7 +278,13 @@ class Settler:
         self._has_freed_jobs |= bool(results.replaced)
         is_urgent = has_keys or freeing > 0 or has_immediate_retry
         has_members = bool(results.batches) or self._settled.has_members
-        self._settled = Settled(0, is_urgent, has_members, has_failures, all_had_steps)
+        self._settled = Settled(
+            blocked=0,
+            has_successors=is_urgent,
+            has_members=has_members,
+            has_failures=has_failures,
+            all_had_steps=all_had_steps,
+        )
 
     def _write(self, settlements: list[Settlement], replaceable: set[int], *, is_last_try: bool) -> Results:
         """

@@ -214,9 +214,10 @@ class ClaimPolicy:
         self._prefetch_until = -math.inf
         self._could_wait = 0
         """How many jobs have come since the last one that may not wait."""
+        # These three are infinite while they do not apply.
         self._busy_since = math.inf
         self._listening_since = math.inf
-        self._search_by = math.inf  # infinite while they do not apply
+        self._search_by = math.inf
         self._was_woken = False
         self._wakes_others = False
         self._is_gated = False

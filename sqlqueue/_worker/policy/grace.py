@@ -103,7 +103,7 @@ class OutageGrace:
 
     def _note_answer(self, now: float) -> None:
         if self._start_ends == math.inf:
-            self._start_ends = now + self._length(0.0)
+            self._start_ends = now + self._length(outage=0.0)
         began = self._outage_began
         if began < math.inf:
             self._longest_outage = max(self._longest_outage, now - began)

@@ -56,7 +56,7 @@ class PollPolicy:
         """
         Poll after a claim that has found jobs. More may follow, and a due job hides the due times behind it.
         """
-        self._poll_after(now, min(_interval(0.0, jitter), self._poll_max or math.inf))
+        self._poll_after(now, min(_interval(seconds=0.0, jitter=jitter), self._poll_max or math.inf))
 
     def back_off(self, now: float, silence: float, *, jitter: float, poll_max: float) -> None:
         """

@@ -50,7 +50,7 @@ class SeriesPolicy:
         """
         Record a completed job. A slow one raises the estimate at once, and each quick one halves the difference.
         """
-        before = self._paces.get(name, _Pace(seconds, 0))
+        before = self._paces.get(name, _Pace(seconds, streak=0))
         self._paces[name] = _Pace(max(seconds, (before.seconds + seconds) / 2), before.streak + 1)
 
     def observe_setback(self, name: str) -> None:

@@ -144,10 +144,10 @@ def next_step(
     wait = seconds_to_wait(throttle, planned, moment)
     is_due = is_near(throttle, wait, timing)
     if not is_due and not pace.is_doubted:
-        return Step(0, wait if throttle.is_breaker else wait - timing.lead)
+        return Step(permits=0, again_in=wait if throttle.is_breaker else wait - timing.lead)
     since = now - last.at
     if woken is Woken.UNCLAIMED and not pace.has_several_queues:  # no slot is free, for any of the waiters
-        return Step(0, min(max(since / GROWTH, MIN_PAUSE), PATIENCE), rests=since > REST_AFTER)
+        return Step(permits=0, again_in=min(max(since / GROWTH, MIN_PAUSE), PATIENCE), rests=since > REST_AFTER)
     if throttle.is_breaker and is_due:
         return Step(MAX_WOKEN, MIN_PAUSE)
 
@@ -160,7 +160,7 @@ def next_step(
         return step
     # No permit has been taken since the last round.
     if woken is not Woken.ENDED and since < PATIENCE:
-        return Step(0, MIN_PAUSE)
+        return Step(permits=0, again_in=MIN_PAUSE)
     return Step(min(max(step.permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
 
 

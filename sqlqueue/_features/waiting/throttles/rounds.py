@@ -72,7 +72,7 @@ class Round:
         jobs = read_woken(self._connection, self._tables, ours.values())
         decisions = {}
         for key, pace in ours.items():
-            alarm = alarms.get(key) or Alarm(pace.throttle, 0.0, pace.woken)
+            alarm = alarms.get(key) or Alarm(pace.throttle, delay=0.0, woken=pace.woken)
             last = jobs.get(pace.woken or 0)
             decisions[key] = self._decide(pace, alarm, planned[key], last, is_doubted=pace.throttle in doubted)
         return decisions
@@ -95,7 +95,7 @@ class Round:
         is_served = digest_of(str(head.queue)) in self._served
         if throttle.is_per_worker:
             if not is_served:
-                return Decision(pace, None)
+                return Decision(pace, alarm=None)
             if self._room is None and self._pacer.worker is not None:  # see `Pacer.for_claim`
                 return Decision(pace, own._replace(delay=0.0))
         elif is_doubted:
@@ -118,7 +118,7 @@ class Round:
         if not step.permits:
             return Decision(pace, alarm._replace(delay=step.again_in))
         if is_per_worker and self._room is not None and step.permits > self._room:
-            step = Step(self._room, 0.0)
+            step = Step(self._room, again_in=0.0)
         this_round = LastRound(now, step.permits, planned, step.covered)
         return self._wake(pace, alarm._replace(delay=step.again_in), head, this_round)
 

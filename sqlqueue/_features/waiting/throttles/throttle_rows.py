@@ -116,7 +116,7 @@ def read_planned(
 
 
 def _read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
-    query = _reading(tables, database_of(connection.dialect), False)
+    query = _reading(tables, database_of(connection.dialect), lock=False)
     rows = [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group}).all()]
     journal = Journal(connection, tables, KeyKind.RATE)
     journal.read(row.key for row in rows if row.owner == OWNER)

@@ -83,7 +83,7 @@ class Throttles(Gate):
             self._lists.add_keyless(list_of(key), job)
         self.blocked[list_of(key)].append(job.id)
         if key not in self._stored:
-            self.alarms[key] = Alarm(throttle, 0.0, None)
+            self.alarms[key] = Alarm(throttle, delay=0.0, woken=None)
         else:
             delay = 0.0 if throttle.is_per_worker else BACKUP_DELAY
             self.alarms[key] = Alarm(throttle, delay, self._stored[key].woken, is_backup=True)
@@ -183,7 +183,7 @@ class Throttles(Gate):
             return Blocker(reason)
         throttle = paces[key].throttle
         details = _describe(throttle, shows_keys=shows_keys)
-        planned = read_planned(self._connection, self._tables, paces, None)[key]
+        planned = read_planned(self._connection, self._tables, paces, worker=None)[key]
         if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
             at = planned - (throttle.burst - 1) * throttle.interval
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
