@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from copy import copy
 from datetime import tzinfo
-from types import FrameType
 
 from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
 from sqlqueue._model.jobs.workflows import jobs_in
@@ -111,19 +110,9 @@ class DeclaredSchedules:
 
         Application factories declare in functions, too.
         """
-        frames = [frame for frame, _ in traceback.walk_stack(inspect.currentframe())]
-        if any(frame.f_code.co_filename.startswith("<frozen importlib") for frame in frames):
+        frames = traceback.walk_stack(inspect.currentframe())
+        if any(frame.f_code.co_filename.startswith("<frozen importlib") for frame, _ in frames):
             return False
-        if any(_serves_a_request(frame) for frame in frames):
-            return True
         if self._has_worker.is_set():
             return False
         return self._pusher.has_pushed or threading.current_thread() is not threading.main_thread()
-
-
-def _serves_a_request(frame: FrameType) -> bool:
-    parameters = set(frame.f_code.co_varnames[: frame.f_code.co_argcount])
-    if {"scope", "receive", "send"} <= parameters:  # ASGI
-        scope = frame.f_locals.get("scope")
-        return isinstance(scope, dict) and scope.get("type") != "lifespan"
-    return "start_response" in parameters  # WSGI

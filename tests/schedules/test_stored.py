@@ -200,19 +200,17 @@ def test_drain_runs_due_schedules_inside_the_transaction_of_a_test(queue, engine
 
 @ANY_DATABASE
 def test_declaring_a_schedule_too_late_warns_and_names_set(queue, report):
-    def wsgi(environ, start_response):
-        queue.schedule("wsgi", "@daily", report.bind(1))
-
-    async def asgi(scope, receive, send):
-        queue.schedule(scope["type"], "@daily", report.bind(1))
+    def in_a_thread():
+        with ThreadPoolExecutor() as threads:
+            threads.submit(lambda: queue.schedule("request", "@daily", report.bind(1))).result()
 
     def after_a_push():
         with queue.begin() as session:
             report.push(session, 1)
         queue.schedule("pushed", "@daily", report.bind(1))
 
-    asyncio.run(asgi({"type": "lifespan"}, None, None))
-    for declare in (lambda: wsgi({}, None), lambda: asyncio.run(asgi({"type": "http"}, None, None)), after_a_push):
+    queue.schedule("start-up", "@daily", report.bind(1))
+    for declare in (in_a_thread, after_a_push):
         with pytest.warns(UserWarning, match=r"queue\.schedules\.set") as caught:
             declare()
         assert caught[0].filename == __file__
