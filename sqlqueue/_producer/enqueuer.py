@@ -17,7 +17,6 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
-from sqlqueue._database.patches.sessions import mark_closed_sessions
 from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
 from sqlqueue._model.jobs.job import BoundJob, Pushable, Pushed
 from sqlqueue._model.jobs.workflows import Workflow, shards_in, with_shard
@@ -27,7 +26,7 @@ from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 
 from .after_commit import OpenTransaction, following
 from .joining import current_block, joining
-from .late_pushes import refuse_if_ended, warn_if_closed
+from .late_pushes import refuse_if_ended
 from .pending_sends import add_send
 from .run_sessions import RunSessions, sessions_of
 
@@ -69,17 +68,11 @@ class Enqueuer:
 
     def __init__(self, database: QueueDatabase, is_faked: Callable[[], bool]) -> None:
         self._current_session: CurrentSession | None = None
-        self._warns_if_closed = False
         self._database = database
         self._is_faked = is_faked
 
     def set_current_session(self, source: CurrentSession | None) -> None:
         self._current_session = source
-        # A scoped_session hands a closed session to the next request on purpose.
-        is_scoped = isinstance(source, scoped_session) or is_async_instance(source, "async_scoped_session")
-        self._warns_if_closed = source is not None and not is_scoped
-        if self._warns_if_closed:
-            mark_closed_sessions()
 
     def joining(self, session: object) -> AbstractContextManager[None]:
         return joining(self, session, takes_any_session=self._is_faked())
@@ -133,8 +126,6 @@ class Enqueuer:
                 refuse_if_ended(session, error)
                 raise
         own: Any = sync_session(session) or getattr(session, "sync_connection", session)
-        if self._warns_if_closed and handler is None and block is None and issubclass(type(own), Session):
-            warn_if_closed(own, method)
         # Checked by type, because a mock passes isinstance.
         if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):
             return session, lambda: None

@@ -1,20 +1,15 @@
 """
-Pushes that come after the end of their transaction: in a listener of the commit, or in a session that was closed.
+Pushes that come after the end of their transaction, as in a listener of the commit.
 """
 
 from __future__ import annotations
 
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from sqlqueue._database.connections.sessions import sync_session
-from sqlqueue._database.patches.sessions import CLOSED
-from sqlqueue._model.logs import log
 from sqlqueue.errors import NotTransactional
 
-from .after_commit import calling_line
-
-__all__ = ["refuse_if_ended", "warn_if_closed"]
+__all__ = ["refuse_if_ended"]
 
 
 class TransactionEnded(NotTransactional, InvalidRequestError):
@@ -38,24 +33,3 @@ def refuse_if_ended(session: object, error: Exception) -> None:
             "so nothing can join it. Push before the commit, or call enqueue_now(…), which commits by itself. "
             "In a listener of after_begin the session is not ready yet: push on the Connection that it receives"
         ) from error
-
-
-def warn_if_closed(session: Session, method: str) -> None:
-    """
-    Warn once if a closed session is used.
-
-    It is not an error, because SQLAlchemy lets an application reuse and commit it.
-    """
-    if not session.__dict__.get(CLOSED):
-        return
-    transaction = session.get_transaction()
-    if transaction is None or transaction.origin is SessionTransactionOrigin.AUTOBEGIN:
-        session.__dict__[CLOSED] = False  # a later close leaves it False
-        log.warning(
-            "%s() at %s uses a session that was closed, as in a background task after its request. "
-            "Unless you commit that session, the job is lost and a connection stays checked out. "
-            "Call %s(), which commits by itself",
-            method,
-            calling_line(),
-            method.replace("enqueue", "enqueue_now"),
-        )

@@ -94,26 +94,6 @@ async def test_an_asynchronous_session_that_has_ended_names_enqueue_now(queue, e
 
 
 @pytest.mark.databases("sqlite")
-@pytest.mark.parametrize("before", ["nothing", "commit", "query after the close"])
-def test_an_enqueue_in_a_closed_session_warns_at_once(queue, engine, observer, mail, caplog, before):
-    queue.configure(engine, current_session=lambda: session)
-    with Session(engine) as session:
-        if before == "commit":
-            session.connection()
-            session.commit()
-    if before == "query after the close":
-        session.connection()
-    mail.enqueue(1)
-    (message,) = caplog.messages
-    assert all(part in message for part in (__file__, "closed", "enqueue_now()"))
-    session.commit()  # SQLAlchemy allows it, so the job is not refused
-    session.close()
-    mail.enqueue(2)
-    session.commit()
-    assert (len(jobs(observer, queue)), len(caplog.messages)) == (2, 1)
-
-
-@pytest.mark.databases("sqlite")
 def test_a_closed_session_that_is_used_again_on_purpose_gets_no_warning(queue, engine, scoped, mail, caplog):
     session = Session(engine)
     queue.configure(engine, current_session=lambda: session)

@@ -16,37 +16,13 @@ from sqlalchemy.orm import Session
 from sqlqueue.errors import NotTransactional
 
 __all__ = [
-    "CLOSED",
     "calling_before_end",
     "choosing_shard",
-    "mark_closed_sessions",
     "replacing_begin",
     "replacing_commit",
     "report_connections",
     "simulating_flush",
 ]
-
-CLOSED = "_sqlqueue_closed"
-"""An attribute that a Session gets at its first `close`, with the value True."""
-
-
-def mark_closed_sessions() -> None:
-    """
-    Make `Session.close` set the attribute `CLOSED`.
-
-    Outside a transaction, as after a commit, `close` fires no event, and a closed session looks like a new one.
-    """
-    close = Session.close
-    if hasattr(close, CLOSED):
-        return
-
-    @wraps(close)
-    def close_and_mark(session: Session) -> None:
-        session.__dict__.setdefault(CLOSED, True)
-        close(session)
-
-    setattr(close_and_mark, CLOSED, True)
-    Session.close = close_and_mark  # type: ignore[assignment, method-assign]
 
 
 @cache
