@@ -17,8 +17,7 @@ from typing import NamedTuple
 import billiard
 
 from celery import Celery, signals
-from sqlqueue._execution.time_limits.fragile_code import is_closing_chord
-from sqlqueue._execution.time_limits.timeouts import frames_from
+from sqlqueue._execution.time_limits.timeouts import spared_leases
 
 from ._logs import logging_set_up
 from ._requests import WorkerInfo
@@ -126,7 +125,7 @@ def _initialize_child(app: Celery, hostname: str) -> None:
 
 
 def _unwind(own_handler: object, number: int, frame: FrameType | None) -> None:
-    if is_closing_chord(frames_from(frame)):
+    if spared_leases:  # a child runs one task at a time
         return  # the task has ended, and its child is dismissed next
     handler = signal.getsignal(signal.SIGTERM)
     if callable(handler) and handler is not own_handler:

@@ -20,9 +20,12 @@ from sqlqueue._model.faults import RETRY_DELAY
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._tasks.text import not_json, unparse
 
+from ._chords import protect_chords
+
 __all__ = ["WorkerInfo", "counts_in_sorted_set", "make_request", "state_of", "wait_for_chord"]
 
 PICKLE = "application/x-python-serialize"
+NO_CANVAS = ({}, dict.fromkeys(("callbacks", "errbacks", "chain", "chord")))
 
 
 @dataclass(eq=False)
@@ -75,7 +78,10 @@ def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTas
         decoded=True,
         on_reject=lambda logger, errors, requeue: rejections.append(requeue),
     )
-    request.request_dict.update(body[2] or {}, is_eager=False)
+    canvas = body[2] or {}
+    request.request_dict.update(canvas, is_eager=False)
+    if canvas not in NO_CANVAS:  # a link of a chain counts too, if it fails before the link that is the member
+        protect_chords(task.backend)
     return request, rejections
 
 

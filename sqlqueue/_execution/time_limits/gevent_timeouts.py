@@ -5,16 +5,13 @@ exception.
 
 from __future__ import annotations
 
-import inspect
 import sys
 import time
 from collections.abc import Callable
-from types import FrameType
 from typing import Any, ParamSpec, TypeVar
 
 from sqlqueue.errors import JobTimeout
 
-from .fragile_code import is_closing_chord
 from .timeouts import BUSY_PAUSE, Watch, format_stack, frames_from
 
 __all__ = ["GEVENT_LIMITS", "GreenletWatch", "threads_are_greenlets"]
@@ -62,7 +59,7 @@ class GreenletWatch(Watch):
             if self._gevent.getcurrent() is not self._greenlet:
                 return call(*args, **kwargs)
             time.sleep(0)  # yield to the greenlet that enforces timeouts: the handler may yield nowhere else
-            if self.fired and self._may_raise and not self._must_wait(inspect.currentframe()):
+            if self.fired and self._may_raise and not self._must_wait():
                 self._may_raise = False
                 raise self.error(self.text)
             self._shields += 1
@@ -84,11 +81,11 @@ class GreenletWatch(Watch):
     def stack(self) -> str:
         return format_stack(frames_from(self._greenlet.gr_frame))
 
-    def _must_wait(self, frame: FrameType | None) -> bool:
-        return bool(self._shields) or self.is_held or is_closing_chord(frames_from(frame))
+    def _must_wait(self) -> bool:
+        return bool(self._shields) or self.is_held
 
     def _throw(self) -> None:
-        if self._may_raise and self._must_wait(self._greenlet.gr_frame):
+        if self._may_raise and self._must_wait():
             self._loop.timer(BUSY_PAUSE).start(self._throw)
         elif self._may_raise:
             self._may_raise = False

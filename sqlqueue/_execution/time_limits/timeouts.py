@@ -38,6 +38,7 @@ __all__ = [
     "format_stack",
     "frames_from",
     "frames_of_coroutine",
+    "spared_leases",
 ]
 
 P = ParamSpec("P")
@@ -48,6 +49,9 @@ STUCK_AFTER = 30.0
 BUSY_PAUSE = 0.05
 """Seconds between two checks of a handler that is past its timeout."""
 MAX_FRAMES = 12
+
+spared_leases: list[tuple[int, str]] = []
+"""The id and token of each job whose plain handler no watch may interrupt at present."""
 
 
 class Watch:
@@ -82,7 +86,7 @@ class Watch:
 
     @property
     def is_held(self) -> bool:
-        return time.monotonic() < self.held_until
+        return time.monotonic() < self.held_until or (self.delivery.id, self.delivery.token) in spared_leases
 
     def start(self) -> None:
         self.due = time.monotonic() + self.seconds
