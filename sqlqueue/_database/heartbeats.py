@@ -8,12 +8,12 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
+from sqlqueue._model.health_thresholds import OVERDUE
+
 from .expressions import after, microseconds, now
 from .schema import Query, Tables, built_once
 
-__all__ = ["OVERDUE", "overdue_workers"]
-
-OVERDUE = 13.0  # seconds. Heartbeats are at most 12.5 apart
+__all__ = ["overdue_workers"]
 
 
 def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str, datetime], float]:

@@ -12,15 +12,13 @@ from typing import Literal, NamedTuple, TypeAlias
 from sqlqueue._database import ErrorKind, first_line, kind_of
 from sqlqueue._database.advice import unusable
 from sqlqueue._database.errors import is_lack_of_connection
+from sqlqueue._model.health_thresholds import LONGEST_OUTAGE, UNHEALTHY_AFTER
 from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import UnusableDatabase
 
-__all__ = ["LONGEST_OUTAGE", "UNHEALTHY_AFTER", "OutageMonitor"]
+__all__ = ["OutageMonitor"]
 
-LONGEST_OUTAGE = 300.0  # seconds without a successful statement, after which the worker gives up
-# Seconds for which a duty may fail, or a heartbeat be missing. A live worker replaces a silent connection sooner.
-UNHEALTHY_AFTER = 45.0
 RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
 
 Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]

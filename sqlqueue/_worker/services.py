@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 
 from sqlqueue._admin.controls import Controls
-from sqlqueue._admin.fleet.workers import HEARTBEAT_SECONDS
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import declared_throttles
 from sqlqueue._features.waiting.throttles.pacer import Viewpoint
 from sqlqueue._features.waiting.throttles.precedence import QueueOrder
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
+from sqlqueue._model.health_thresholds import HEARTBEAT_SECONDS, LONGEST_OUTAGE
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.held_job import HeldJob
@@ -26,7 +26,7 @@ from sqlqueue.events import WorkerStopping
 
 from .idle.change_listener import ChangeListener
 from .idle.pulse import Pulse
-from .outages import LONGEST_OUTAGE, OutageMonitor
+from .outages import OutageMonitor
 from .pipeline.claimer import Claimer
 from .pipeline.ended_jobs import EndedJobs
 from .pipeline.host import WorkerHost

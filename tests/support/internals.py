@@ -107,6 +107,7 @@ from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.news import News
 from sqlqueue._model.deliveries.outcomes import DONE, RETURNED, Outcome, Status, Suspended
 from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.health_thresholds import LONGEST_OUTAGE
 from sqlqueue._model.jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.tasks import Process, entering
@@ -132,7 +133,6 @@ from sqlqueue._worker.group import messages as group_messages
 from sqlqueue._worker.group.reporter import Reporter
 from sqlqueue._worker.idle import change_listener
 from sqlqueue._worker.isolation.loading import QueueLoader
-from sqlqueue._worker.outages import LONGEST_OUTAGE
 from sqlqueue._worker.pipeline import in_flight
 from sqlqueue._worker.pipeline import lease_renewer as renewing
 from sqlqueue._worker.pipeline.async_jobs import AsyncJobs

@@ -19,15 +19,15 @@ from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, now
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
+from sqlqueue._model.health_thresholds import DEAD_AFTER, HEALTHY_FOR
 from sqlqueue._model.jobs.registry import Registry
 
 from .local_processes import has_ended, own_identity
-from .workers import DEAD_AFTER, HEARTBEAT_SECONDS, WorkerInfo, list_workers
+from .workers import WorkerInfo, list_workers
 
 __all__ = ["HealthyWorker", "delete_description", "describe_worker", "healthy_workers", "store_description"]
 
 STATE = "worker"
-HEALTHY_FOR = 3 * HEARTBEAT_SECONDS  # with jitter, this allows for one lost heartbeat
 
 
 class HealthyWorker(NamedTuple):

@@ -16,13 +16,11 @@ import sqlalchemy as sa
 from sqlqueue._database import after, database_of, now, queue_list
 from sqlqueue._database.controls import TROUBLE, is_under, remove_control, set_control
 from sqlqueue._database.expressions import microseconds
-from sqlqueue._database.heartbeats import OVERDUE
 from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._model.health_thresholds import ALIVE_FOR, DEAD_AFTER, OVERDUE
 from sqlqueue._version import __version__
 
 __all__ = [
-    "DEAD_AFTER",
-    "HEARTBEAT_SECONDS",
     "Idle",
     "WorkerInfo",
     "count_peers",
@@ -39,10 +37,6 @@ __all__ = [
     "was_running_jobs",
     "write_heartbeat",
 ]
-
-HEARTBEAT_SECONDS = 10.0
-ALIVE_FOR = 6 * HEARTBEAT_SECONDS  # after its last heartbeat
-DEAD_AFTER = 600.0  # seconds after which the row is deleted
 
 
 class Idle(Enum):

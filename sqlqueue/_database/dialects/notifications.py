@@ -23,14 +23,13 @@ from sqlalchemy.dialects.postgresql import aggregate_order_by
 from sqlalchemy.engine import Engine
 
 from sqlqueue._database.expressions import after, now
-from sqlqueue._database.heartbeats import OVERDUE
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.deliveries.news import News
+from sqlqueue._model.health_thresholds import ALIVE_FOR, OVERDUE
 
 from .base import ListenerLost, Subscriber
 
 __all__ = [
-    "HEARTBEAT_VALID",
     "NotificationListener",
     "channel_of",
     "queue_list",
@@ -39,8 +38,6 @@ __all__ = [
     "wake_sleepers",
 ]
 
-HEARTBEAT_VALID = 60
-"""Seconds after its last heartbeat for which a worker that is marked as asleep is taken for alive."""
 LONGEST_CHANNEL = 63  # bytes
 WOKEN_BY_FULL_CLAIM = 2  # each of them does the same, so a thousand workers are awake after ten steps
 # Multiples of the golden ratio spread evenly over a range, also if a queue gets only every second or tenth id.
@@ -103,7 +100,7 @@ def _listed_queues() -> sa.Subquery:
 
 
 def _has_sleeper(tables: Tables, *conditions: sa.ColumnElement[bool]) -> sa.Exists:
-    return sa.exists().where(_sleeps(tables, HEARTBEAT_VALID), *conditions)
+    return sa.exists().where(_sleeps(tables, ALIVE_FOR), *conditions)
 
 
 def _chosen(tables: Tables, number: sa.ColumnElement[int], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[str]:

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._admin.fleet.workers import HEARTBEAT_SECONDS
 from sqlqueue._admin.storage.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
 from sqlqueue._database.controls import delete_old_controls
@@ -19,6 +18,7 @@ from sqlqueue._features.unique.freeing import LONGEST_AGO
 from sqlqueue._features.waiting.holds import delete_expired_holds
 from sqlqueue._features.workflows.batches import delete_old_batches
 from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.health_thresholds import HEARTBEAT_SECONDS
 from sqlqueue._schedules.declared_rows import delete_old_schedules
 from sqlqueue._worker.idle.pulse import Pulse
 from sqlqueue._worker.pipeline.in_flight import InFlight

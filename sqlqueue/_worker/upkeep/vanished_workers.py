@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._admin.fleet.workers import DEAD_AFTER, HEARTBEAT_SECONDS, delete_dead_worker, was_running_jobs
+from sqlqueue._admin.fleet.workers import delete_dead_worker, was_running_jobs
 from sqlqueue._consumer.held_leases import find_held_job, has_leases, holds_job
 from sqlqueue._consumer.lanes import Lane, find_lanes
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, is_temporary
@@ -22,15 +22,13 @@ from sqlqueue._database.dialects.server_sessions import ServerSession, end_sessi
 from sqlqueue._database.heartbeats import overdue_workers
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.health_thresholds import DEAD_AFTER, UNHEALTHY_AFTER, WATCHED_FOR
 from sqlqueue._model.logs import log
-from sqlqueue._worker.outages import UNHEALTHY_AFTER
 
 from .held_up_work import HeldUpWork
 
 __all__ = ["VanishedWorkers"]
 
-# After an outage all heartbeats are old, and each worker gets time for its next one, with jitter.
-WATCHED_FOR = HEARTBEAT_SECONDS * 3 / 2
 SUSPECT_POLL_SECONDS = 2.0
 RETRY_AFTER_ERROR = 60.0
 MAX_ERRORS = 10  # in a row. A missing privilege must not keep a dead worker's row for ever
