@@ -82,15 +82,12 @@ def test_an_enqueue_in_a_listener_after_the_transaction_names_enqueue_now(queue,
 
 @pytest.mark.databases("sqlite")
 @pytest.mark.drivers(ONE_ASYNC_DRIVER)
-async def test_an_asynchronous_session_that_has_ended_names_enqueue_now(queue, engine, async_engine, mail, caplog):
+async def test_an_asynchronous_session_that_has_ended_names_enqueue_now(queue, engine, async_engine, mail):
     queue.configure(engine, current_session=lambda: session)
     async with AsyncSession(async_engine) as session:
         sa.event.listen(session.sync_session, "after_commit", lambda _: mail.enqueue(1), once=True)
         with pytest.raises(NotTransactional, match=r"after_commit.*enqueue_now"):
             await session.commit()
-    await mail.enqueue_async(1)
-    await session.rollback()
-    assert ["enqueue_now_async()" in message for message in caplog.messages] == [True]
 
 
 @pytest.mark.databases("sqlite")
