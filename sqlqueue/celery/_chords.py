@@ -30,8 +30,8 @@ def _call_spared(count: Callable[..., object], /, *args: Any, **kwargs: Any) -> 
     if task is None:
         return count(*args, **kwargs)
     lease = task.run.held.lease
-    spared_leases.append(lease)
     try:
+        spared_leases.append(lease)  # inside, because an exception that is on its way may arrive after this call
         return count(*args, **kwargs)
     finally:
         spared_leases.remove(lease)
