@@ -19,6 +19,7 @@ from ._model.deliveries.outcomes import Discard, Release
 from ._model.jobs.headers import destination
 from ._model.runs.context import JobContext
 from ._model.runs.middleware import Around
+from ._model.telemetry.tracing import given_providers
 from ._model.text.failure import shortened
 from ._queue import Queue, parts_of
 from ._version import __version__
@@ -37,6 +38,7 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
         `instrument(queue)`
     """
     tracer = trace.get_tracer("sqlqueue", __version__, tracer_provider)
+    given_providers.add(tracer_provider)
 
     @queue.headers.fill
     def add_trace(name: str) -> dict[str, str]:

@@ -28,6 +28,7 @@ from .connections import zope
 from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
 from .connections.forks import OwnEngine
+from .connections.instrumentation import uninstrumented
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import Run, Transactions
 from .connections.watching import watch_jobs
@@ -241,7 +242,8 @@ class QueueDatabase:
         Close the queue's own connections that have been unused for a while. Async pools do that by themselves.
         """
         if self._transactions is not None and self._producer is not None:
-            self._transactions.shrink()
+            with uninstrumented(nullcontext()):  # or the pool's metrics would count closes without their connects
+                self._transactions.shrink()
             self._producer.shrink()
 
     def free_connections(self) -> None:

@@ -244,7 +244,7 @@ class Enqueuer:
         locks_rows = database_of(database.engine.dialect).locks_rows
         tries = 2 if locks_rows else 1  # a lost connection is replaced once
         try:
-            pushed, opened = database.write(partial(_push, work), tries=tries)
+            pushed, opened = database.write(partial(_push, work), tries=tries, is_push=True)
         except DBAPIError as error:
             if kind_of(error) is not ErrorKind.CONFLICT:
                 raise

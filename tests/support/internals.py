@@ -604,3 +604,19 @@ def on_worker_start(monkeypatch: pytest.MonkeyPatch, action: Callable[[Worker], 
         return begin(worker, *arguments, **options)
 
     monkeypatch.setattr(Worker, "_begin", instead)
+
+
+def hurry_periodic_work(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
+    """Let new workers run each periodic task five times a second. Returns how often each has run."""
+    runs: dict[str, int] = {}
+
+    def hurried(task: Any) -> Any:
+        def run() -> None:
+            task.run()
+            runs[task.name] += 1
+
+        runs[task.name] = 0
+        return task._replace(every=0.2, run=run)
+
+    monkeypatch.setattr("sqlqueue._worker.services.Periodic", lambda environment, tasks: Periodic(environment, list(map(hurried, tasks))))
+    return runs

@@ -28,6 +28,8 @@ from sqlqueue._database.sockets import bytes_moved, retransmissions, shut_down
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import untraced
 
+from .instrumentation import uninstrumented
+
 __all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "Pooled", "SilenceWatch", "own_wait"]
 
 TICK = 2.5
@@ -223,7 +225,7 @@ class SilenceWatch:
     def _inquire(self, own: PendingIO, silent: Sequence[PendingIO]) -> None:
         try:
             # The connections in the pool may be as dead as the silent one.
-            with own, outside_the_pool(), self._engine().connect() as connection:
+            with uninstrumented(own), outside_the_pool(), self._engine().connect() as connection:
                 connection.detach()
                 own.connection = connection.connection
                 for wait in silent:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import math
 import random
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -22,6 +23,7 @@ from sqlqueue._database.patches.keeping import KeepingPool
 from sqlqueue._database.patches.pools import ShrinkingPool
 
 from .forks import OwnEngine
+from .instrumentation import INSTRUMENTATION, uninstrumented
 from .quota import within_quota
 from .silence import SESSION, PendingIO, SilenceWatch
 from .watching import watch_own
@@ -58,13 +60,23 @@ class Transactions:
         self.silence.close()
         self._own.close()
 
-    def deadline(self, connection: sa.Connection | None = None) -> AbstractContextManager[None]:
+    def deadline(
+        self, connection: sa.Connection | None = None, *, is_push: bool = False
+    ) -> AbstractContextManager[None]:
         """
         Limit the waits on one of the queue's own connections: the given one, or the one that the block checks out.
+
+        All of a worker's own statements are inside such a block, so it also keeps them out of traces.
         """
-        if not self._has_server:
-            return nullcontext()
-        return PendingIO(self.silence, None if connection is None else connection.connection)
+        block: AbstractContextManager[None]
+        if self._has_server:
+            block = PendingIO(self.silence, None if connection is None else connection.connection)
+        else:
+            block = nullcontext()
+        if is_push or INSTRUMENTATION not in sys.modules:
+            return block
+        self._own.get()  # the engine has to be made outside, so that pushes on it are traced
+        return uninstrumented(block)
 
     def free_connections(self) -> None:
         pool = self.engine.pool
@@ -88,6 +100,7 @@ class Transactions:
         maybe_applied: Callable[[], None] | None = None,
         tries: int = TRIES,
         autocommit: bool = False,
+        is_push: bool = False,
     ) -> T:
         """
         Run a function in a transaction, and retry it after a deadlock, a lock timeout or a serialization failure.
@@ -99,13 +112,14 @@ class Transactions:
             maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The
                 function runs again then. Without it the error is raised.
             autocommit: the function changes rows with at most one statement, which may commit by itself.
+            is_push: the function is the application's push, which is traced in any thread.
         """
         for left in reversed(range(tries)):
             committing = False
             connection = None
             began = math.inf
             try:
-                with within_quota.get()() if self._has_server else nullcontext(), self.deadline():
+                with within_quota.get()() if self._has_server else nullcontext(), self.deadline(is_push=is_push):
                     began = time.monotonic()
                     with self._in_autocommit(reads) if autocommit else self._own.get().connect() as connection:
                         if reads:

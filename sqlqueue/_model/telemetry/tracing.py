@@ -7,8 +7,10 @@ Its SDK is set up once for the process, so this is not a part of a queue.
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any, Protocol
 
@@ -23,6 +25,10 @@ __all__ = [
     "RunTrace",
     "Tracer",
     "flush_before_exit",
+    "flush_opentelemetry",
+    "flush_sentry",
+    "given_providers",
+    "is_untraced",
     "report_failure",
     "tracer",
     "untraced",
@@ -30,6 +36,12 @@ __all__ = [
 
 FLUSH_SECONDS = 2.0
 REPORT_SECONDS = 2 * FLUSH_SECONDS  # to build an event and to flush it
+GLOBAL_PROVIDERS = {
+    "opentelemetry.trace": "get_tracer_provider",
+    "opentelemetry.metrics": "get_meter_provider",
+    "opentelemetry.logs": "get_logger_provider",
+    "opentelemetry._logs": "get_logger_provider",  # its name in older releases
+}
 
 
 class Tracer(Protocol):
@@ -67,11 +79,16 @@ class Tracer(Protocol):
 
 
 tracer: Tracer | None = None
+given_providers: set[Any] = set()
+"""The tracer providers of OpenTelemetry that were passed to `instrument`."""
+is_untraced = ContextVar("sqlqueue_untraced", default=False)
+"""True inside `untraced`. The runs of a worker inherit it."""
 
 
 @contextmanager
 def untraced() -> Iterator[None]:
     with ExitStack() as stack:
+        stack.callback(is_untraced.reset, is_untraced.set(True))
         if tracer is not None:
             with suppress(Exception):
                 stack.enter_context(tracer.untraced())
@@ -134,10 +151,29 @@ def report_failure(job: Mapping[str, Any], outcome: Outcome) -> None:
 
 def flush_before_exit() -> None:
     """
-    Send Sentry's events, also without our integration.
+    Send what Sentry and OpenTelemetry have buffered, also without our integrations.
 
-    The SDK does that in an `atexit` handler, which `os._exit` skips.
+    Their SDKs do that in `atexit` handlers, which `os._exit` skips.
     """
-    if (sdk := sys.modules.get("sentry_sdk")) is not None:
-        with suppress(Exception):
-            sdk.flush(FLUSH_SECONDS)
+    flush_sentry()
+    flush_opentelemetry()
+
+
+def flush_sentry() -> None:
+    with suppress(Exception):
+        sys.modules["sentry_sdk"].flush(FLUSH_SECONDS)
+
+
+def flush_opentelemetry() -> None:
+    with suppress(RuntimeError):  # no thread can be started
+        # An exporter whose collector is down may ignore its timeout.
+        flushing = threading.Thread(target=_flush_providers, name="sqlqueue-flush", daemon=True)
+        flushing.start()
+        flushing.join(FLUSH_SECONDS)
+
+
+def _flush_providers() -> None:
+    found = [getattr(sys.modules[name], getter)() for name, getter in GLOBAL_PROVIDERS.items() if name in sys.modules]
+    for provider in (*given_providers, *found):
+        with suppress(Exception):  # only those of the SDK have this method
+            provider.force_flush()

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
-from sqlqueue._model.telemetry.tracing import flush_before_exit
+from sqlqueue._model.telemetry.tracing import flush_opentelemetry, flush_sentry
 from sqlqueue._queue import Queue
 from sqlqueue._worker.process import child_process
 from sqlqueue._worker.process.channel import Channel
@@ -33,9 +33,9 @@ STOP_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGINT", "SIGQUIT
 SIGNAL_POLL_SECONDS = 0.1
 
 
-def fork_and_run(call: Callable[[], object], *, closing: Iterable[socket.socket | Channel]) -> int:
+def fork_and_run(call: Callable[[], int | None], *, closing: Iterable[socket.socket | Channel]) -> int:
     """
-    Run a function in a fork that leads a new session, and return its pid.
+    Run a function in a fork that leads a new session, and return its pid. The function may return an exit code.
 
     The fork never returns from here, or it would leave the `with` blocks of the worker.
     """
@@ -47,10 +47,7 @@ def fork_and_run(call: Callable[[], object], *, closing: Iterable[socket.socket 
         os.setsid()
         for file in closing:
             file.close()
-        call()
-        code = 0
-    except SystemExit as exit:
-        code = exit.code if isinstance(exit.code, int) else 1
+        code = call() or 0
     except BaseException:
         traceback.print_exc()
     finally:
@@ -140,7 +137,7 @@ class _Forker:
         os.waitpid(pid, 0)
 
 
-def _be_child(files: Sequence[int]) -> None:
+def _be_child(files: Sequence[int]) -> int:
     signal.set_wakeup_fd(-1)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     for number in (*STOP_SIGNALS, signal.SIGCHLD):
@@ -149,11 +146,12 @@ def _be_child(files: Sequence[int]) -> None:
     # for threads at the end. `start()` cannot be used, because it would free the pids of other children.
     process: Any = multiprocessing.Process(target=child_process.main, args=(list(sys.path), *files))
     atexit.register(vars(multiprocessing.util)["_exit_function"])  # newer Pythons leave it to a handler that we cleared
-    code = process._bootstrap()  # noqa: SLF001  # see above
+    code: int = process._bootstrap()  # noqa: SLF001  # see above
+    flush_opentelemetry()  # first, because an exit handler shuts down a provider that this child has made
     atexit._run_exitfuncs()  # noqa: SLF001  # `os._exit` skips the handlers that this child has registered
-    flush_before_exit()
+    flush_sentry()
     logging.shutdown()
-    sys.exit(code)
+    return code
 
 
 def _flush_output() -> None:
