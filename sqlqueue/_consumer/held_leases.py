@@ -14,7 +14,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from sqlqueue._database import by_ready_index, database_of, now
+from sqlqueue._database import by_ready_index, database_of, now, read_clock
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import FAR, Tables
 from sqlqueue._driver.edit import store_json
@@ -89,7 +89,7 @@ def _write_notes(connection: sa.Connection, tables: Tables, tokens: Mapping[int,
     """
     entries = {id: asdict(notes.progress[id]) for id in tokens if id in notes.progress}
     if running := [id for id in tokens if id in notes.started]:
-        timestamp = connection.execute(sa.select(now())).scalar_one()
+        timestamp = read_clock(connection)
         clock = notes.clock()
         for id in running:
             started_at = timestamp - timedelta(seconds=clock - notes.started[id])

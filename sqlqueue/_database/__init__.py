@@ -29,7 +29,16 @@ from .dialects.sqlite import READS
 from .dialects.urls import OFFLINE_URLS, consumer_url, database_label, database_of, missing_file
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
 from .expressions import after, before, json_rows, microseconds, now, now_read, rows_as_json
-from .statements import has_steps, lock_or_insert, wake_other_workers, wake_workers
+from .statements import (
+    delete_by_keys,
+    has_steps,
+    lock_or_insert,
+    read_by_keys,
+    read_clock,
+    update_row,
+    wake_other_workers,
+    wake_workers,
+)
 
 __all__ = [
     "DATABASE_ERRORS",
@@ -53,6 +62,7 @@ __all__ = [
     "consumer_url",
     "database_label",
     "database_of",
+    "delete_by_keys",
     "failover_during",
     "first_line",
     "follow_failovers",
@@ -69,9 +79,12 @@ __all__ = [
     "now_read",
     "producer_engine",
     "queue_list",
+    "read_by_keys",
+    "read_clock",
     "rows_as_json",
     "schema_of",
     "table_name",
+    "update_row",
     "wake_other_workers",
     "wake_row_of",
     "wake_sleepers",

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 import sqlalchemy as sa
 
-from . import after, database_of, now
+from . import after, database_of, now, update_row
 from .schema import Tables
 
 __all__ = [
@@ -95,7 +95,7 @@ def set_control(connection: sa.Connection, tables: Tables, name: str, value: str
     controls = tables.controls
     values = {"value": value or secrets.token_hex(8), "created_at": now()}
     if not database_of(connection.dialect).insert_if_absent(connection, controls, {"name": name, **values}):
-        connection.execute(sa.update(controls).where(controls.c.name == name).values(values))
+        update_row(connection, controls, name, **values)
 
 
 def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool:

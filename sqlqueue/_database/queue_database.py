@@ -23,7 +23,7 @@ from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import NotConfigured, NotTransactional, OptionError
 
-from . import consumer_url, producer_engine, schema_of
+from . import consumer_url, producer_engine, read_clock, schema_of
 from .connections import zope
 from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
@@ -32,7 +32,6 @@ from .connections.instrumentation import uninstrumented
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import Run, Transactions
 from .connections.watching import watch_jobs
-from .expressions import now
 from .schema import Tables
 
 if TYPE_CHECKING:
@@ -301,9 +300,7 @@ class QueueDatabase:
         """
         The time by the database's clock. This host's clock may be wrong.
         """
-        timestamp: datetime = self.read(
-            lambda connection: connection.execute(sa.select(now())).scalar_one(), autocommit=True
-        )
+        timestamp: datetime = self.read(read_clock, autocommit=True)
         return timestamp
 
     def _configured(self) -> Transactions:

@@ -5,6 +5,7 @@ Statements that several features need, on any database.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -14,9 +15,19 @@ from sqlqueue._model.deliveries.own_headers import STEPS
 from .dialects.base import in_groups
 from .dialects.notifications import channel_of, wake_more, wake_sleepers
 from .dialects.urls import database_of
+from .expressions import now
 from .schema import Query, Tables, built_once
 
-__all__ = ["has_steps", "lock_or_insert", "wake_other_workers", "wake_workers"]
+__all__ = [
+    "delete_by_keys",
+    "has_steps",
+    "lock_or_insert",
+    "read_by_keys",
+    "read_clock",
+    "update_row",
+    "wake_other_workers",
+    "wake_workers",
+]
 
 
 def has_steps(table: sa.Table) -> sa.ColumnElement[bool]:
@@ -26,6 +37,39 @@ def has_steps(table: sa.Table) -> sa.ColumnElement[bool]:
     A queued one then counts as started, although it may have no lease.
     """
     return table.c.headers.is_not(None) & table.c.headers.like(f'%"{STEPS.name}":%')
+
+
+def read_clock(connection: sa.Connection) -> datetime:
+    """
+    The database's time.
+    """
+    return connection.execute(sa.select(now())).scalar_one()
+
+
+def read_by_keys(connection: sa.Connection, query: sa.Executable, keys: Iterable[Any]) -> list[sa.Row[Any]]:
+    """
+    Run a query for any number of keys, which it takes as the parameter `ids`. They are sorted, in case it locks.
+    """
+    rows: list[sa.Row[Any]] = []
+    for group in in_groups(sorted(keys)):
+        rows += connection.execute(query, {"ids": group}).all()
+    return rows
+
+
+def delete_by_keys(connection: sa.Connection, table: sa.Table, keys: Iterable[Any]) -> None:
+    """
+    Delete any number of rows by their primary keys, in sorted order.
+    """
+    for group in in_groups(sorted(keys)):
+        connection.execute(database_of(connection.dialect).delete_by_key(table), {"ids": group})
+
+
+def update_row(connection: sa.Connection, table: sa.Table, key: object, /, **values: object) -> None:
+    """
+    Update the row with this primary key.
+    """
+    (column,) = table.primary_key.columns
+    connection.execute(sa.update(table).where(column == key).values(values))
 
 
 def lock_or_insert(

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, has_steps, now, wake_workers
+from sqlqueue._database import database_of, has_steps, now, update_row, wake_workers
 from sqlqueue._database.schema import LATEST, Query, Tables, built_once
 from sqlqueue._database.versions import has_v3
 from sqlqueue._driver.failed import copy_from_failed, delete_failed, held_key_until_started
@@ -86,7 +86,7 @@ def retry_failed(
     renumbered = copy_from_failed(connection, tables, changes, rows[0].now)
     for old, new in renumbered.items():
         if old in keys:
-            connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
+            update_row(connection, tables.keys, keys[old], job_id=new)
     with_steps = [row.id for row in rows if row.has_steps]
     forget_backoffs(connection, tables, with_steps)
     # Resume the children that a cancellation has not skipped yet.

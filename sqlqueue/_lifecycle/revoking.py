@@ -11,7 +11,7 @@ from datetime import timedelta
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, after, database_of, in_groups, microseconds, now
+from sqlqueue._database import Database, after, database_of, microseconds, now, read_by_keys, update_row
 from sqlqueue._database.controls import TERMINATE, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.arguments.task_payloads import open_entry
@@ -51,7 +51,7 @@ def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, te
     expiry = after(microseconds(KEPT_FOR.total_seconds()))
     for key in sorted(keys):
         if not database.insert_if_absent(connection, tables.keys, {"key": key, "expires_at": expiry}):
-            connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(expires_at=expiry))
+            update_row(connection, tables.keys, key, expires_at=expiry)
         if terminate:
             set_control(connection, tables, TERMINATE + key)
 
@@ -68,8 +68,8 @@ def revoked_among(connection: sa.Connection, tables: Tables, keys: Mapping[int, 
     The ids of the revoked tasks, given the keys of each.
     """
     query = _revoked(tables, database_of(connection.dialect))
-    groups = in_groups(sorted({key for own in keys.values() for key in own}))
-    revoked = {key for group in groups for key in connection.scalars(query, {"ids": group})}
+    listed = {key for own in keys.values() for key in own}
+    revoked = {row.key for row in read_by_keys(connection, query, listed)}
     return {id for id, own in keys.items() if not revoked.isdisjoint(own)} if revoked else set()
 
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, now
+from sqlqueue._database import database_of, read_clock, update_row
 from sqlqueue._database.controls import DECLARED_SCHEDULES, SCHEDULE_NOTES, is_under, remove_control
 from sqlqueue._database.schema import Tables, in_utc
 from sqlqueue._producer.pusher import Pusher
@@ -38,7 +38,6 @@ __all__ = [
     "forget_declared",
     "list_declared",
     "lock_row",
-    "read_clock",
     "set_seen",
     "shift_declared",
     "shift_of_declared",
@@ -49,14 +48,6 @@ LIVE = timedelta(minutes=2)
 """A schedule that no worker has confirmed for this long counts as no longer declared."""
 KEPT_FOR = timedelta(days=30)
 """How long such a schedule is kept, with its pause."""
-
-
-def read_clock(connection: sa.Connection) -> datetime:
-    """
-    The database's time.
-    """
-    moment: datetime = connection.execute(sa.select(now())).scalar_one()
-    return moment
 
 
 def lock_row(connection: sa.Connection, table: sa.Table, name: str, *, wait: bool = False) -> sa.Row[Any] | None:
@@ -120,7 +111,7 @@ def declare(
         since = max((time for time in (row.last_at, noted_at) if time is not None), default=row.seen_at)
         values["next_at"] = rule.next_after(since)
     values["next_at"], skips = hand_over(row.rule, _shift(notes), row.next_at, values["next_at"], moment)
-    connection.execute(sa.update(table).where(table.c.name == name).values(values))
+    update_row(connection, table, name, **values)
     write_notes(connection, tables, name, moment, job=job, replaced=row.rule, shift=None, **_skip_notes(skips))
     return skips
 
@@ -149,7 +140,7 @@ def fire_declared(
     values: dict[str, Any] = {"next_at": plan.next_at}
     if firing.has_pushed:
         values |= {"last_at": moment, "last_job_id": firing.last.id}
-    connection.execute(sa.update(tables.schedules).where(tables.schedules.c.name == row.name).values(values))
+    update_row(connection, tables.schedules, row.name, **values)
     changes: dict[str, Any] = {
         "job": describe_work(firing.work),
         "is_batch": firing.last.is_batch or None,
@@ -279,7 +270,7 @@ def _write(
     controls = tables.controls
     values = {"value": json.dumps(content), "created_at": moment}
     if not database_of(connection.dialect).insert_or_lock(connection, controls, {"name": key, **values}):
-        connection.execute(sa.update(controls).where(controls.c.name == key).values(values))
+        update_row(connection, controls, key, **values)
 
 
 def _key(kind: str, text: str) -> str:

@@ -13,24 +13,14 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of, read_clock
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import LockTimeout
 
 from .declared import DeclaredSchedules
-from .declared_rows import (
-    LIVE,
-    announce,
-    declare,
-    find_conflicts,
-    fire_declared,
-    lock_row,
-    read_clock,
-    set_seen,
-    write_notes,
-)
+from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, set_seen, write_notes
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
 from .outlook import Outlook
 from .planning import Skip, is_waiting, plan

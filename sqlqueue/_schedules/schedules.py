@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
+from sqlqueue._database import read_clock, update_row
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Query
 from sqlqueue._database.versions import has_v2, require_v2
@@ -28,16 +29,7 @@ from sqlqueue._producer.routing import writing_arguments
 from sqlqueue.errors import OptionError
 
 from .declared import DeclaredSchedules
-from .declared_rows import (
-    LIVE,
-    fire_declared,
-    forget_declared,
-    list_declared,
-    lock_row,
-    read_clock,
-    shift_of_declared,
-    write_notes,
-)
+from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, shift_of_declared, write_notes
 from .planning import PAUSED, Plan
 from .rules import read_rule
 from .stored_rows import encode, list_stored, remove, run_stored, shift_of_stored, store
@@ -317,7 +309,7 @@ class Schedules:
                         write_notes(connection, tables, name, moment, skipped_at=last.isoformat(), skip_reason=PAUSED)
                     else:
                         values |= {"available_at": values["next_at"], "skipped_at": last, "skip_reason": PAUSED}
-            connection.execute(sa.update(table).where(table.c.name == name).values(values))
+            update_row(connection, table, name, **values)
             return True
 
         def change_both(connection: sa.Connection) -> bool:

@@ -18,7 +18,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now, read_clock, update_row
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
 from sqlqueue._database.versions import has_v2
 from sqlqueue._model.jobs.job import BoundJob
@@ -28,7 +28,7 @@ from sqlqueue._model.jobs.workflows import Workflow, jobs_in, pack, replace_jobs
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import ArgumentError, OptionError
 
-from .declared_rows import lock_row, read_clock
+from .declared_rows import lock_row
 from .firing import RETRY_AFTER, Firing, LastRun, fire
 from .planning import Plan, hand_over, is_waiting, plan
 from .rules import in_words, read_rule, shown_rule
@@ -144,7 +144,7 @@ def shift_stored(connection: sa.Connection, tables: Tables, by: timedelta) -> No
     table = tables.stored_schedules
     for name, payload in connection.execute(sa.select(table.c.name, table.c.payload)).all():
         shifted = _with_shift(str(payload), shift_of_stored(payload) + by)
-        connection.execute(sa.update(table).where(table.c.name == name).values(payload=shifted))
+        update_row(connection, table, name, payload=shifted)
 
 
 def _with_shift(payload: str, shift: timedelta) -> str:
@@ -177,7 +177,7 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
             next_at, skips = hand_over(row.rule, shift, row.next_at, schedule.rule.next_after(moment), moment)
             values |= {"skipped_at": skips[0].last, "skip_reason": skips[0].reason} if skips else {}
         values |= {"next_at": next_at, "available_at": next_at}
-        connection.execute(sa.update(table).where(table.c.name == schedule.name), values)
+        update_row(connection, table, schedule.name, **values)
         return
 
 
@@ -360,7 +360,7 @@ def _postpone(
     row = lock_row(connection, table, name)
     if row is None or row.available_at > moment:
         return None
-    connection.execute(sa.update(table).where(table.c.name == name).values(error=error, available_at=moment + by))
+    update_row(connection, table, name, error=error, available_at=moment + by)
     return row
 
 

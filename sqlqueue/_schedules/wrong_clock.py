@@ -12,11 +12,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from sqlqueue._database import read_clock, update_row
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2
 from sqlqueue.errors import OptionError
 
-from .declared_rows import read_clock, shift_of_declared
+from .declared_rows import shift_of_declared
 from .rules import read_rule
 from .stored_rows import MAX_SHIFT_LENGTH, shift_of_stored
 
@@ -58,7 +59,7 @@ def reset_if_ahead(connection: sa.Connection, tables: Tables, table: sa.Table, r
         return
     next_at = min(row.next_at, read_rule(row.rule).shifted(shift).next_after(moment))
     others = {"seen_at": min(row.seen_at, moment)} if is_declared else {"available_at": next_at}
-    connection.execute(sa.update(table).where(table.c.name == row.name).values(next_at=next_at, **others))
+    update_row(connection, table, row.name, next_at=next_at, **others)
 
 
 def _is_ahead(rule: str, shift: timedelta, waits_until: datetime, moment: datetime) -> bool:

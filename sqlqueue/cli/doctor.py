@@ -16,7 +16,7 @@ from sqlqueue import migrations
 from sqlqueue._admin.fleet.workers import is_unserved
 from sqlqueue._admin.storage.missing_keys import count_waiting_for_keys, find_missing_keys
 from sqlqueue._consumer.server_check import find_obstacle, find_risks
-from sqlqueue._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
+from sqlqueue._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, read_clock, schema_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.async_engines import pool_capacity
 from sqlqueue._database.defects import HOW_TO_REPAIR, find_defects
@@ -106,7 +106,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         yield from (Note(*bloat) for bloat in find_bloated_indexes(connection, tables))
         yield from database_of(engine.dialect).findings(connection, tables)
         yield from database_of(engine.dialect).old_transactions(connection)
-        at: datetime = connection.execute(sa.select(now())).scalar_one()
+        at = read_clock(connection)
         skew = datetime.now(UTC) - at  # before the trial claim, which may wait for a lock
         yield from _examine_claims(connection, tables)
     if abs(skew) > MAX_CLOCK_SKEW:

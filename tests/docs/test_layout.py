@@ -33,7 +33,7 @@ def test_only_the_driver_the_schema_and_the_migrations_name_the_columns_of_a_lea
 
 def test_only_the_driver_changes_queued_and_failed_jobs():
     table = r"[\w.]*\b(jobs|failed)\b(?!\.c\b)"
-    helper = r"delete_by_key|replace_from|insert_all|insert_missing|insert_if_absent|insert_or_lock"
+    helper = r"delete_by_keys?|update_row|replace_from|insert_all|insert_missing|insert_if_absent|insert_or_lock"
     expression = rf"\b(sa\.(insert|update|delete)|{helper})\(\s*([\w.]*connection,\s*)?{table}"
     method = r"tables\.(jobs|failed)\.(insert|update|delete)\("
     text = r"\b(INSERT INTO|UPDATE|DELETE)\b[^\n]*\{[^}\n]*\b(jobs|failed)\b"

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, now
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, read_clock
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
@@ -76,7 +76,7 @@ def healthy_workers(connection: sa.Connection, tables: Tables) -> list[HealthyWo
     """
     The workers that have a recent heartbeat, report no trouble and are not known to have ended, the oldest first.
     """
-    timestamp = connection.execute(sa.select(now())).scalar_one()
+    timestamp = read_clock(connection)
     untroubled = [worker for worker in list_workers(connection, tables) if worker.trouble is None]
     workers = [worker for worker in untroubled if (timestamp - worker.heartbeat).total_seconds() < HEALTHY_FOR]
     descriptions = _read_descriptions(connection, tables, workers) if has_v4(connection, tables) else {}

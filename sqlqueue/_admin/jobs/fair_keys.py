@@ -8,7 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import now
+from sqlqueue._database import read_clock
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v3
 from sqlqueue._model.jobs.stored_keys import stored_order
@@ -46,7 +46,7 @@ def largest_backlogs(
     query = sa.select(keyed.fair_by, keyed.queue, *(count.label(state) for state, count in counts.items()), oldest)
     order = (counts["pending"] + counts["blocked"]).desc(), sa.func.count().desc(), keyed.fair_by, keyed.queue
     rows = connection.execute(query.group_by(keyed.fair_by, keyed.queue).order_by(*order).limit(limit)).mappings().all()
-    moment = connection.execute(sa.select(now())).scalar_one()
+    moment = read_clock(connection)
     return [
         {**row, "oldest_due_seconds": row["oldest_due"] and (moment - row["oldest_due"]).total_seconds()}
         for row in rows

@@ -16,7 +16,7 @@ from itertools import islice
 import sqlalchemy as sa
 
 from sqlqueue._consumer.lanes import find_lanes, in_lane
-from sqlqueue._database import by_primary_key, by_ready_index, now
+from sqlqueue._database import by_primary_key, by_ready_index, read_clock
 from sqlqueue._database.connections.transactions import Run
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._model.arguments.json_codecs import JSON
@@ -114,7 +114,7 @@ class Search:
         """
         The running and kept matches whose runs are longest. It reads all of them.
         """
-        moment = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
+        moment = self.read(read_clock)
 
         def runs() -> Iterator[sa.RowMapping]:
             for table in self.sources(wanted):

@@ -15,7 +15,7 @@ from typing import NoReturn, TypeVar
 
 import sqlalchemy as sa
 
-from sqlqueue._database import DATABASE_ERRORS, database_of, is_temporary
+from sqlqueue._database import DATABASE_ERRORS, database_of, is_temporary, read_clock
 from sqlqueue._database.errors import is_busy_database
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import require_v4
@@ -32,7 +32,6 @@ from sqlqueue._features.steps.records import (
     find_namesakes,
     insert_step,
     load_steps,
-    read_time,
     replace_step,
     set_start,
 )
@@ -303,7 +302,7 @@ class StepHistory:
         steps, has_failed_twin, has_leftovers, self._loaded_at = self.read(load, autocommit=True)
         if delivery.clock() - asked_at > MAX_CLOCK_ERROR:
             asked_at = delivery.clock()
-            self._loaded_at = self.read(read_time, autocommit=True)
+            self._loaded_at = self.read(lambda connection, _: read_clock(connection), autocommit=True)
         self._clock_at_load = delivery.clock()
         self.lag = max(self._clock_at_load - asked_at - MAX_CLOCK_ERROR, 0.0)
         if has_failed_twin:  # in the failed table this job gets a new id

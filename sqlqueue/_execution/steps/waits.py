@@ -11,10 +11,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from sqlqueue._database import delete_by_keys
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.steps import signals
 from sqlqueue._features.steps.mailboxes import take_value
-from sqlqueue._features.steps.records import DONE, TIMED_OUT, WAITING, Step, delete_rows, end_step, insert_step
+from sqlqueue._features.steps.records import DONE, TIMED_OUT, WAITING, Step, end_step, insert_step
 from sqlqueue._model.deliveries.outcomes import Suspension
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
@@ -177,5 +178,5 @@ def _stored_key(step: Step) -> str:
 
 
 def _take_returned(step: Step, returned: Step, connection: sa.Connection, tables: Tables) -> Step:
-    delete_rows(connection, tables, [returned.id])
+    delete_by_keys(connection, tables.steps, [returned.id])
     return end_step(connection, tables, step._replace(state=DONE, result=returned.result))

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, by_primary_key, database_of, in_groups, now
+from sqlqueue._database import Database, by_primary_key, database_of, now, read_by_keys
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._database.versions import has_v2
 from sqlqueue._driver.edit import store_json
@@ -59,21 +59,20 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
     if not errors or not has_v2(connection, tables):
         return
     changes = {}
-    for ids in in_groups(sorted(errors)):
-        for row in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": ids}):
-            attempt, worker, error = errors[row.id]
-            kept = list(read_errors(row.errors))
-            if error == WORKER_LOST and kept:
-                last = kept[-1]
-                if (last.attempt, last.worker, last.error) == (attempt, worker, error):
-                    continue  # an abandoned job can be claimed and returned several times
-            kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
-            del kept[FIRST_KEPT:-LAST_KEPT]
-            entries = [
-                {"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error}
-                for err in kept
-            ]
-            changes[row.id] = json.dumps(entries, separators=(",", ":"))
+    for row in read_by_keys(connection, _reading(tables, database_of(connection.dialect)), errors):
+        attempt, worker, error = errors[row.id]
+        kept = list(read_errors(row.errors))
+        if error == WORKER_LOST and kept:
+            last = kept[-1]
+            if (last.attempt, last.worker, last.error) == (attempt, worker, error):
+                continue  # an abandoned job can be claimed and returned several times
+        kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
+        del kept[FIRST_KEPT:-LAST_KEPT]
+        entries = [
+            {"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error}
+            for err in kept
+        ]
+        changes[row.id] = json.dumps(entries, separators=(",", ":"))
     store_json(connection, tables, "errors", changes)
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import after, database_of, has_steps, microseconds
+from sqlqueue._database import after, database_of, delete_by_keys, has_steps, microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import missing_job_columns
 
@@ -40,8 +40,7 @@ def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]
         erased = {name: value for name, value in ERASED.items() if name not in missing}
         erase = sa.update(finished).values(**erased, state=TOMBSTONE, expires_at=after(microseconds(RECHECK_SECONDS)))
         connection.execute(erase.where(database.among(finished.c.id)), {"ids": sorted(tombstones)})
-    if others := [id for id in ids if id not in tombstones]:
-        connection.execute(database.delete_by_key(finished), {"ids": others})
+    delete_by_keys(connection, finished, [id for id in ids if id not in tombstones])
     return [row.id for row in rows if row.has_steps]
 
 

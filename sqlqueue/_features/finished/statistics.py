@@ -15,7 +15,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, in_groups, now
+from sqlqueue._database import database_of, delete_by_keys, in_groups, read_clock
 from sqlqueue._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
 from sqlqueue._database.versions import has_v2, require_v2
 from sqlqueue._model.deliveries.outcomes import Status
@@ -138,7 +138,7 @@ def write_tallies(connection: sa.Connection, tables: Tables, tallies: Mapping[tu
     """
     Add what a worker has counted, by queue and name.
     """
-    at: datetime = connection.execute(sa.select(now())).scalar_one()
+    at = read_clock(connection)
     _merge_into(connection, tables.history, at.replace(second=0, microsecond=0), ("queue",), tallies)
     if has_v2(connection, tables):
         _merge_into(connection, tables.job_stats, period_of(at), ("queue", "name"), tallies)
@@ -163,7 +163,7 @@ def _merge_into(
         # A row that another worker is merging is skipped. Then there are two for a while, and readers add them up.
         locked = connection.execute(database.lock_by_key(sa.select(table), table), {"ids": group})
         if rows := locked.mappings().all():
-            connection.execute(database.delete_by_key(table), {"ids": [row["id"] for row in rows]})
+            delete_by_keys(connection, table, [row["id"] for row in rows])
         for row in rows:
             merged[tuple(row[key] for key in keys)].merge_row(row)
     values = [

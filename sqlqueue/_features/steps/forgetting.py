@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
+from sqlqueue._database import delete_by_keys
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
 from sqlqueue._model.runs.steps import Kind
 
-from .records import DONE, OUTLASTED, RETURNED, TIMED_OUT, WAITING, delete_rows, split_name
+from .records import DONE, OUTLASTED, RETURNED, TIMED_OUT, WAITING, split_name
 from .signals import forget_waits
 
 __all__ = ["StepRow", "forget_backoffs", "forget_steps", "read_rows", "rows_from"]
@@ -75,7 +76,7 @@ def forget_steps(connection: sa.Connection, tables: Tables, job_id: int, rows: S
     """
     Forget steps of a failed job that this transaction has locked. The values that they had taken return to the job.
     """
-    delete_rows(connection, tables, [row.id for row in rows if not (row.has_taken_value or row.is_final)])
+    delete_by_keys(connection, tables.steps, [row.id for row in rows if not (row.has_taken_value or row.is_final)])
     open_waits = {(row.name, job_id) for row in rows if row.kind == Kind.SIGNAL and row.state == WAITING}
     forget_waits(connection, tables, open_waits)
     if final := [{"row": row.id, "member": OUTLASTED} for row in rows if row.is_final]:
@@ -98,7 +99,7 @@ def forget_backoffs(connection: sa.Connection, tables: Tables, job_ids: Sequence
     query = query.where(steps.job_id.in_({row.job_id for row in backoffs}), steps.kind == Kind.STEP.value)
     # Compared here, because the column's collation may ignore case and trailing spaces.
     ended = {(row.job_id, row.name) for row in connection.execute(query)}
-    delete_rows(connection, tables, [row.id for row in backoffs if (row.job_id, row.name) not in ended])
+    delete_by_keys(connection, tables.steps, [row.id for row in backoffs if (row.job_id, row.name) not in ended])
 
 
 def _return_values(connection: sa.Connection, tables: Tables, job_id: int, taken: Sequence[StepRow]) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import after, in_groups, microseconds, now
+from sqlqueue._database import after, in_groups, microseconds, now, update_row
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue.errors import StepError
@@ -56,8 +56,7 @@ def post_value(connection: sa.Connection, tables: Tables, name: str, value: str,
     # An expired value of an earlier head may still have this number, so the row is not simply inserted.
     row = lock_row(connection, tables, _value_key(head.key, number), name)
     values = {"state": SENT, "value": value, "job_id": head.job_id}
-    update = sa.update(tables.signals).where(tables.signals.c.key == row.key)
-    connection.execute(update.values(**values, sent_at=now(), expires_at=after(microseconds(keep))))
+    update_row(connection, tables.signals, row.key, **values, sent_at=now(), expires_at=after(microseconds(keep)))
     return head.job_id if head.state == WAITING else None
 
 
@@ -109,7 +108,7 @@ def _update_head(connection: sa.Connection, tables: Tables, key: str, keep: floa
     signals = tables.signals.c
     end = after(microseconds(keep))
     expires_at = sa.case((signals.expires_at < end, end), else_=signals.expires_at)
-    connection.execute(sa.update(tables.signals).where(signals.key == key).values(**values, expires_at=expires_at))
+    update_row(connection, tables.signals, key, **values, expires_at=expires_at)
 
 
 def _hand_over(connection: sa.Connection, tables: Tables, head_key: str, job_id: int) -> None:

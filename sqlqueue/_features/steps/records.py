@@ -17,7 +17,14 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, has_steps, in_groups, now, table_name
+from sqlqueue._database import (
+    delete_by_keys,
+    has_steps,
+    now,
+    read_clock,
+    table_name,
+    update_row,
+)
 from sqlqueue._database.cursors import fetch_all, for_driver
 from sqlqueue._database.schema import Query, Tables, built_once, in_utc
 from sqlqueue._database.versions import has_v4
@@ -39,7 +46,6 @@ __all__ = [
     "UNTYPED",
     "WAITING",
     "Step",
-    "delete_rows",
     "delete_steps",
     "end_step",
     "end_waits_now",
@@ -47,7 +53,6 @@ __all__ = [
     "insert_step",
     "is_from_sensitive_run",
     "load_steps",
-    "read_time",
     "replace_step",
     "set_start",
     "split_name",
@@ -152,12 +157,8 @@ def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[
     The steps of a job in the order of their ends, without the children of its joins. Also returns the current time.
     """
     rows = connection.execute(_loading(tables), {"job": job_id}).all()
-    time: datetime = rows[0].now if rows else read_time(connection, tables)
+    time: datetime = rows[0].now if rows else read_clock(connection)
     return [step_of(row) for row in sorted(rows, key=lambda row: (row.ended_at or time, row.id))], time
-
-
-def read_time(connection: sa.Connection, tables: Tables) -> datetime:
-    return connection.execute(sa.select(now())).scalar_one()
 
 
 def step_of(row: sa.Row[Any]) -> Step:
@@ -231,13 +232,8 @@ def replace_step(connection: sa.Connection, tables: Tables, job_id: int, step: S
     query = sa.select(steps.id, steps.name)
     query = query.where(steps.job_id == job_id, steps.kind == str(step.kind), steps.name == _full_name(step))
     # The column's collation may ignore case and trailing spaces.
-    delete_rows(connection, tables, [id for id, name in connection.execute(query) if name == _full_name(step)])
+    delete_by_keys(connection, tables.steps, [id for id, name in connection.execute(query) if name == _full_name(step)])
     return insert_step(connection, tables, job_id, step)
-
-
-def delete_rows(connection: sa.Connection, tables: Tables, row_ids: Collection[int]) -> None:
-    for ids in in_groups(sorted(row_ids)):
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.steps), {"ids": ids})
 
 
 def _full_name(step: Step) -> str:
@@ -268,8 +264,7 @@ def end_waits_now(connection: sa.Connection, tables: Tables, job_id: int, kinds:
 
 
 def set_start(connection: sa.Connection, tables: Tables, step: Step) -> Step:
-    update = sa.update(tables.steps).where(tables.steps.c.id == step.id)
-    connection.execute(update.values(started_at=step.started_at, member=None))
+    update_row(connection, tables.steps, step.id, started_at=step.started_at, member=None)
     return step
 
 
@@ -292,7 +287,7 @@ def delete_steps(connection: sa.Connection, tables: Tables, job_ids: Sequence[in
     rows = connection.execute(_of_jobs(tables), {"ids": job_ids}).all()
     gone = without_jobs(connection, tables, job_ids) if rows else set()
     rows = [row for row in rows if row.job_id in gone]
-    delete_rows(connection, tables, [row.id for row in rows])
+    delete_by_keys(connection, tables.steps, [row.id for row in rows])
     waits = {(read_name(row.name), row.job_id) for row in rows if (row.kind, row.state) == (Kind.SIGNAL, WAITING)}
     forget_waits(connection, tables, waits)
 

@@ -18,7 +18,17 @@ from typing import Any, Literal, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from sqlqueue._database import Database, after, before, database_of, in_groups, lock_or_insert, microseconds, now
+from sqlqueue._database import (
+    Database,
+    after,
+    before,
+    database_of,
+    delete_by_keys,
+    lock_or_insert,
+    microseconds,
+    now,
+    read_by_keys,
+)
 from sqlqueue._database.errors import is_lock_timeout
 from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once
 from sqlqueue._model.jobs.stored_keys import stored_order
@@ -150,7 +160,7 @@ def forget_waits(connection: sa.Connection, tables: Tables, waits: Collection[tu
     """
     rows = _lock_free_rows(connection, tables, [signal_key(name) for name, _ in waits])
     unanswered = [row.key for row in rows if row.state == WAITING and (read_name(row.name), row.job_id) in waits]
-    _delete(connection, tables, unanswered)
+    delete_by_keys(connection, tables.signals, unanswered)
 
 
 def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
@@ -160,7 +170,7 @@ def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequ
     expired = [row for row in _lock_free_rows(connection, tables, keys) if row.is_expired]
     living = _living(connection, tables, [row.job_id for row in expired])
     gone = [row.key for row in expired if row.job_id not in living]
-    _delete(connection, tables, gone)
+    delete_by_keys(connection, tables.signals, gone)
     return len(gone)
 
 
@@ -235,7 +245,7 @@ def _is_cancelled(connection: sa.Connection, tables: Tables, job_id: int) -> boo
 
 def _lock_free_rows(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> list[sa.Row[Any]]:
     query = _locking_free(tables, database_of(connection.dialect))
-    return [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group})]
+    return read_by_keys(connection, query, keys)
 
 
 def _living(connection: sa.Connection, tables: Tables, job_ids: Sequence[int | None]) -> set[int]:
@@ -245,11 +255,6 @@ def _living(connection: sa.Connection, tables: Tables, job_ids: Sequence[int | N
     ids = [id for id in job_ids if id is not None]
     found = (sa.select(table.c.id).where(table.c.id.in_(ids)) for table in (tables.jobs, tables.failed))
     return set(connection.scalars(sa.union_all(*found))) if ids else set()
-
-
-def _delete(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> None:
-    for group in in_groups(keys):
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.signals), {"ids": group})
 
 
 def _reading(tables: Tables) -> Query:

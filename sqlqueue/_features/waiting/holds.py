@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database import Database, database_of, delete_by_keys, now
 from sqlqueue._database.controls import HOLD, is_under, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.deliveries.grace import Grace
@@ -43,8 +43,7 @@ def renew_holds(
 
 
 def end_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]]) -> None:
-    for names in in_groups(sorted(map(_name, leases))):
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.controls), {"ids": names})
+    delete_by_keys(connection, tables.controls, map(_name, leases))
 
 
 def current_holds(connection: sa.Connection, tables: Tables, grace: Grace) -> set[tuple[int, str]]:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, in_groups, json_rows, now, rows_as_json
+from sqlqueue._database import database_of, delete_by_keys, in_groups, json_rows, now, rows_as_json
 from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once
 from sqlqueue._driver.states import fence
 from sqlqueue.migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
@@ -104,8 +104,7 @@ class Journal:
         self.read(self._changes)  # release 0.3 may have left an entry behind for a row that is forwarded only now
         table = self._tables.keys
         replaced = self._changes.keys() & self._numbers.keys()
-        for names in in_groups([name_of(self._kind, key, self._numbers[key]) for key in replaced]):
-            self._connection.execute(self._database.delete_by_key(table), {"ids": names})
+        delete_by_keys(self._connection, table, [name_of(self._kind, key, self._numbers[key]) for key in replaced])
         rows = [
             {
                 "key": name_of(self._kind, key, max(self._microseconds, self._numbers.get(key, 0) + 1)),

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from sqlqueue._database import database_of, in_groups
+from sqlqueue._database import database_of, read_by_keys
 from sqlqueue._database.errors import is_lock_timeout
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.sockets import SILENCE
@@ -165,8 +165,7 @@ class LockedKeys:
         (column,) = table.primary_key.columns
         query = database.lock_by_key(sa.select(column), table).with_for_update(nowait=True, of=table)
         with database.without_waiting(connection):
-            for group in in_groups(rows):
-                connection.execute(query, {"ids": [row[column.name] for row in group]}).all()
+            read_by_keys(connection, query, [row[column.name] for row in rows])
             yield
 
     def _rows(self, kind: str, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:

@@ -12,7 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, in_groups
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, read_by_keys
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
 from sqlqueue._model.deliveries.delivery import Delivery
@@ -108,8 +108,7 @@ class Replacements(Gate):
 
     def _read_active(self, keys: Set[str]) -> set[str]:
         query = _active(self._tables, self._database)
-        groups = in_groups(sorted(map(int, keys)))
-        return {str(id) for group in groups for id in self._connection.scalars(query, {"ids": group})}
+        return {str(row.id) for row in read_by_keys(self._connection, query, map(int, keys))}
 
 
 @built_once

@@ -14,7 +14,14 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, database_of, in_groups, lock_or_insert, now
+from sqlqueue._database import (
+    MAX_IDS_PER_STATEMENT,
+    Database,
+    database_of,
+    delete_by_keys,
+    lock_or_insert,
+    now,
+)
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery
@@ -152,8 +159,7 @@ class WaitingLists:
         Delete the waiters that were woken or are gone, and in the same statement the rows with the keys in `others`.
         """
         gone = {key for head in self._heads.values() for id, key in head.items() if id in woken}
-        for keys in in_groups(sorted(gone | self._obsolete | others)):
-            self._connection.execute(self._database.delete_by_key(self._tables.keys), {"ids": keys})
+        delete_by_keys(self._connection, self._tables.keys, gone | self._obsolete | others)
 
     def insert_rows(self) -> None:
         parts = (*self.added.values(), self._keyless)

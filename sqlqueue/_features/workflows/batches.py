@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, now
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, delete_by_keys, now
 from sqlqueue._database.controls import LAST_BATCH_ID, list_controls, set_control
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.jobs.workflows import CALLBACKS, Batch, Membership, pack
@@ -115,7 +115,7 @@ def delete_finished(connection: sa.Connection, tables: Tables, ids: Sequence[int
     query = sa.select(batches.id).where(batches.finished_at.is_not(None), batches.pending == 0)
     query = database.lock_by_key(query, tables.batches)
     if finished := connection.scalars(query, {"ids": ids}).all():
-        connection.execute(database.delete_by_key(tables.batches), {"ids": finished})
+        delete_by_keys(connection, tables.batches, finished)
         if database.reuses_ids:
             last_id = int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0)
             set_control(connection, tables, LAST_BATCH_ID, str(max(*finished, last_id)))

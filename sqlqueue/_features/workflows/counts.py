@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, delete_by_keys, in_groups, now, update_row
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.deliveries.own_headers import CALLBACK_OF
@@ -106,7 +106,7 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
         values["succeeded_at"] = now()
     if batch.stop_on_failure and change.failed > 0:
         values["stopped_at"] = now()
-    connection.execute(sa.update(batches).where(batches.c.id == id).values(values))
+    update_row(connection, batches, id, **values)
 
     following: list[tuple[Workflow, int | None]] = []
     for name in due:
@@ -169,6 +169,6 @@ def _take_changes(connection: sa.Connection, tables: Tables, id: int) -> Change:
     total = Change()
     query = sa.select(changes.c.id, *(changes.c[name] for name in Change._fields)).where(changes.c.batch_id == id)
     while rows := connection.execute(query.limit(MAX_IDS_PER_STATEMENT)).all():
-        connection.execute(database_of(connection.dialect).delete_by_key(changes), {"ids": [row.id for row in rows]})
+        delete_by_keys(connection, changes, [row.id for row in rows])
         total = Change(*map(sum, zip(total, *(row[1:] for row in rows), strict=True)))
     return total

@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, database_of, in_groups
+from sqlqueue._database import Database, database_of, read_by_keys
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.deliveries.findings import Findings
@@ -77,8 +77,7 @@ def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]
     level = set(ids)
     while level:
         query = _reading(tables, database_of(connection.dialect), recursive=bool(found))  # most batches have no parent
-        for group in in_groups(sorted(level)):
-            found |= {row.id: row for row in connection.execute(query, {"ids": group})}
+        found |= {row.id: row for row in read_by_keys(connection, query, level)}
         asked |= level
         level = {row.batch_id for row in found.values() if row.batch_id is not None} - found.keys() - asked
     return dict(sorted(found.items()))
@@ -94,7 +93,7 @@ def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[
     found = {id}
     level = {id}
     while level:
-        children = {child for group in in_groups(sorted(level)) for child in connection.scalars(query, {"ids": group})}
+        children = {row.id for row in read_by_keys(connection, query, level)}
         level = children - found
         found |= level
     return found

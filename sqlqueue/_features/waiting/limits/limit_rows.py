@@ -12,12 +12,12 @@ Release 0.2 uses the same slots and wakes the same waiters, so a limit holds dur
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database import Database, database_of, now, read_by_keys
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import fence, outside_grace
 from sqlqueue._features.waiting.journal import lease_runs
@@ -31,15 +31,12 @@ __all__ = [
 MAX_LISTED_SLOTS = 64
 
 
-def read_slots(
-    connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool
-) -> Iterator[sa.Row[Any]]:
+def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> list[sa.Row[Any]]:
     """
     The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
     """
     slot_keys = [key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]
-    for keys in in_groups(slot_keys):
-        yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
+    return read_by_keys(connection, _slots(tables, database_of(connection.dialect), lock), slot_keys)
 
 
 def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int) -> list[str]:

@@ -104,7 +104,7 @@ class Limits(Gate):
         # The holds must be read after the jobs, because a hold explains why a job's row is missing.
         holds = cache(partial(current_holds, self._connection, self._tables, self._grace))
         # The slots are locked as well, because release 0.2 takes them without locking the limit.
-        slots = list(read_slots(self._connection, self._tables, widths, lock=True))
+        slots = read_slots(self._connection, self._tables, widths, lock=True)
         lock_rows = [self._usage[key].stored for key in widths]
         self._journal.read(row.key for row in (*slots, *lock_rows) if row.job_id == FORWARDED)
         for row in slots:
@@ -340,6 +340,6 @@ class Limits(Gate):
         """
         The slots of these limits, with the journal's entries in place of forwarded ones. Takes no locks.
         """
-        slots = list(read_slots(self._connection, self._tables, sizes, lock=False))
+        slots = read_slots(self._connection, self._tables, sizes, lock=False)
         self._journal.read(slot.key for slot in slots if slot.job_id == FORWARDED)
         return [self._journal[slot.key] if slot.job_id == FORWARDED else slot for slot in slots]

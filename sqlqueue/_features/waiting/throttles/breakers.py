@@ -13,7 +13,7 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.key_kinds import pace_key
 
-from .throttle_rows import BREAKER_OPEN, Pace, lock_state, set_state, update_pace
+from .throttle_rows import BREAKER_OPEN, Pace, lock_state, pace_text, set_state, update_pace
 
 __all__ = ["forget_exceptions", "note_exception", "read_pause", "shorten_pause"]
 
@@ -71,7 +71,5 @@ def forget_exceptions(connection: sa.Connection, tables: Tables, breaker: Thrott
 @built_once
 def _reading(tables: Tables) -> Query:
     keys = tables.keys.c
-    paces = tables.keys.alias("paces").c
-    pace = sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery()
-    query = sa.select(keys.expires_at, now().label("moment"), pace.label("pace"))
+    query = sa.select(keys.expires_at, now().label("moment"), pace_text(tables))
     return query.where(keys.key == sa.bindparam("named"), keys.owner == BREAKER_OPEN)

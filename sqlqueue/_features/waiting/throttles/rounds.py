@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, by_primary_key, database_of, in_groups, now
+from sqlqueue._database import Database, by_primary_key, database_of, now, read_by_keys
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import has_lease, is_parked, waits_for
@@ -163,8 +163,8 @@ def read_woken(connection: sa.Connection, tables: Tables, paces: Iterable[Pace])
     By id, the jobs that were woken last, as far as they still exist.
     """
     query = _jobs(tables, database_of(connection.dialect))
-    groups = in_groups(sorted({pace.woken for pace in paces if pace.woken is not None}))
-    return {row.id: row for group in groups for row in connection.execute(query, {"ids": group}).all()}
+    ids = {pace.woken for pace in paces if pace.woken is not None}
+    return {row.id: row for row in read_by_keys(connection, query, ids)}
 
 
 def doubted_throttles(

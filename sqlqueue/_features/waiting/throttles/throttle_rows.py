@@ -21,7 +21,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database import Database, database_of, now, read_by_keys
 from sqlqueue._database.schema import EARLIEST, FAR, Query, Tables, built_once
 from sqlqueue._features.waiting.journal import FORWARDED, OWNER, Entry, Journal
 from sqlqueue._model.deliveries.delivery import Delivery
@@ -36,6 +36,7 @@ __all__ = [
     "all_paces",
     "digest_of",
     "lock_state",
+    "pace_text",
     "paces_in",
     "planned_time",
     "read_paces",
@@ -117,7 +118,7 @@ def read_planned(
 
 def _read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
     query = _reading(tables, database_of(connection.dialect), lock=False)
-    rows = [row for group in in_groups(sorted(keys)) for row in connection.execute(query, {"ids": group}).all()]
+    rows = read_by_keys(connection, query, keys)
     journal = Journal(connection, tables, KeyKind.RATE)
     journal.read(row.key for row in rows if row.owner == OWNER)
     found = dict.fromkeys(keys, EARLIEST)
@@ -200,8 +201,7 @@ def read_paces(
     The paces of those of the throttles that have waiters, and the database's time if there are any.
     """
     query = _reading(tables, database_of(connection.dialect), lock)
-    groups = in_groups(sorted(map(pace_key, keys)))
-    return paces_in([row for group in groups for row in connection.execute(query, {"ids": group}).all()], journal)
+    return paces_in(read_by_keys(connection, query, map(pace_key, keys)), journal)
 
 
 def paces_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, Pace], datetime]:
@@ -242,6 +242,14 @@ def all_paces(tables: Tables) -> Query:
     return _rows(tables).where(keys.expires_at.between(EARLIEST_PACE_EXPIRY, FAR), is_pace)
 
 
+def pace_text(tables: Tables) -> sa.Label[str]:
+    """
+    The text of the pace whose key is the parameter `pace`.
+    """
+    paces = tables.keys.alias("paces").c
+    return sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery().label("pace")
+
+
 def _rows(tables: Tables) -> Query:
     keys = tables.keys.c
     return sa.select(keys.key, keys.job_id, keys.owner, keys.expires_at, now().label("moment"))
@@ -257,9 +265,7 @@ def _reading(tables: Tables, database: Database, lock: bool) -> Query:
 @built_once
 def _locking_state(tables: Tables) -> Query:
     keys = tables.keys.c
-    paces = tables.keys.alias("paces").c
-    pace = sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery()
-    query = _rows(tables).add_columns(keys.count.label("number"), pace.label("pace"))
+    query = _rows(tables).add_columns(keys.count.label("number"), pace_text(tables))
     return query.where(keys.key == sa.bindparam("named")).with_for_update()
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import in_groups
+from sqlqueue._database import delete_by_keys
 from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
 from sqlqueue._features.waiting.gate import Blocker, Gate
@@ -134,8 +134,7 @@ class Throttles(Gate):
             row = pace.to_row(is_forwarded=self._journal_keeps(key, pace))
             if stored is None or row != stored.to_row(is_forwarded=stored.entry is not None):
                 changed.append(row)
-        for keys in in_groups(sorted(ended)):
-            self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
+        delete_by_keys(self._connection, table, ended)
         if changed:
             self._database.insert_missing(self._connection, table, changed, update=("job_id", "owner"))
         self._journal.flush()
