@@ -107,11 +107,11 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
 
 
-def jittered(delay: float, part: float = 0.25) -> float:
+def jittered(delay: float) -> float:
     """
-    Vary a delay randomly by ± `part`, so that jobs that were released together do not come back together.
+    Vary a delay randomly by ± 25 %, so that jobs that were released together do not come back together.
     """
-    return delay * (1 + part * (2 * random.random() - 1))
+    return delay * (0.75 + 0.5 * random.random())
 
 
 @contextmanager

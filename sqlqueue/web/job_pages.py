@@ -126,7 +126,7 @@ def failed_page(view: View) -> Rendering:
         return list(connection.execute(query).mappings())
 
     grouping = partial(group_failed, where=where, limit=MAX_GROUPS + 1)
-    groups = None if position else view.attempt("the counts by job and error", lambda: view.read(grouping), cached=True)
+    groups = None if position else view.read_cached("the counts by job and error", grouping)
     rows = view.attempt("the list of failed jobs", lambda: view.read(read_page)) or []
     last = rows[PAGE_SIZE - 1] if len(rows) > PAGE_SIZE else None
     return "failed.html", {

@@ -48,7 +48,7 @@ def _overview(view: View) -> Rendering:
     grouping = partial(group_failed, where=recently, limit=TOP_N)
     history = partial(read_history, since=moment - span.length)
     backlogs = partial(largest_backlogs, limit=2 * TOP_N)
-    periods = view.attempt("the chart", lambda: view.read(history), cached=True)
+    periods = view.read_cached("the chart", history)
     transactions = view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))
     return "overview.html", {
         "title": "Overview",
@@ -57,12 +57,12 @@ def _overview(view: View) -> Rendering:
         "old_transactions": transactions[:TOP_N],
         "workers": alive,
         "dead": len(workers) - len(alive),
-        "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
-        "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
-        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(backlogs), cached=True),
+        "failures": view.read_cached("the recent failures", grouping),
+        "failed_count": view.read_cached("the number of failed jobs", counting),
+        "fair_keys": view.read_cached("the largest backlogs", backlogs),
         "batches": queue.batches.list(unfinished=True, limit=TOP_N),
         "schedules": queue.schedules.upcoming(TOP_N),
-        "signals": view.attempt("the signals", lambda: view.read(partial(untaken_signals, limit=TOP_N)), cached=True),
+        "signals": view.read_cached("the signals", partial(untaken_signals, limit=TOP_N)),
         "moment": moment,
         "ranges": RANGES,
         "span": span,
@@ -75,13 +75,13 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     The figures of each queue, which are capped if exact counts take too long.
     """
     database = view.parts.database
-    exact = view.attempt("exact counts", lambda: view.read(queue_stats), cached=True)
+    exact = view.read_cached("exact counts", queue_stats)
     capped_stats = partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)
     found = database.read(capped_stats) if exact is None else exact
     counted_ago = view.cache_age
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
     done = database.read(partial(done_by_queue, tables=database.tables, since=since))
-    failed = view.attempt("the failed jobs of each queue", lambda: view.read(_failed_by_queue), cached=True)
+    failed = view.read_cached("the failed jobs of each queue", _failed_by_queue)
     stats = {str(row.queue): row for row in found}
     paused = set(view.queue.paused())
     rows = []
@@ -114,7 +114,7 @@ def _performance(view: View) -> Rendering:
     span = _range(view)
     key = view.choice("sort", SORT_KEYS, SORT_KEYS[0])
     since = period_of(view.parts.database.now() - span.length)
-    found = view.attempt("the statistics", lambda: view.read(partial(read_job_stats, since=since)), cached=True) or []
+    found = view.read_cached("the statistics", partial(read_job_stats, since=since)) or []
     rows = sorted(found, key=lambda stats: stats.name if key == "name" else -(getattr(stats, key) or 0))
     return "performance.html", {
         "title": "Performance",

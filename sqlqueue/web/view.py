@@ -5,6 +5,7 @@ What a page is given: the request's parameters, and queries with a time limit an
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
@@ -104,6 +105,12 @@ class View:
         if value is None:
             self.left_out.append(what)
         return value
+
+    def read_cached(self, what: str, operation: Callable[[sa.Connection, Tables], T]) -> T | None:
+        """
+        A cached `attempt` to `read`.
+        """
+        return self.attempt(what, partial(self.read, operation), cached=True)
 
     def integer(self, name: str) -> int | None:
         return parse_integer(self.parameters[name], name) if name in self.parameters else None
