@@ -46,12 +46,7 @@ from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, UnknownJob
 
-from .after_commit import (
-    OpenTransaction,
-    calling_line,
-    follow_transaction,
-    open_transaction,
-)
+from .after_commit import OpenTransaction, calling_line, follow_transaction, open_transaction
 from .enqueuer import Enqueuer
 from .routing import Router, writing_arguments
 

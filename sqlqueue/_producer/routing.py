@@ -19,15 +19,11 @@ from sqlqueue._database.shards import find_shard
 from sqlqueue._features.steps.signals import Answer
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._model.jobs.workflows import (
-    Workflow,
-)
+from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._model.telemetry.event_bus import Listeners
 
-from .after_commit import (
-    LocalWakeups,
-)
+from .after_commit import LocalWakeups
 from .late_pushes import refuse_if_ended
 
 if TYPE_CHECKING:

@@ -22,10 +22,7 @@ from sqlqueue._model.runs.steps import check_step_name
 from sqlqueue._model.session_types import AnySession
 from sqlqueue.errors import ArgumentError
 
-from .after_commit import (
-    UNCOMMITTED_SIGNAL,
-    follow_transaction,
-)
+from .after_commit import UNCOMMITTED_SIGNAL, follow_transaction
 from .routing import Router, writing_arguments
 
 __all__ = ["post", "signal"]

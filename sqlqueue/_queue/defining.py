@@ -35,15 +35,17 @@ from sqlqueue._model.jobs.registry import check_event
 from sqlqueue._model.jobs.workflows import Batch, Chain, shards_in
 from sqlqueue._model.lazy_modules import LazyModule
 from sqlqueue._model.runs.context import JobContext
-from sqlqueue._schedules.rules import cron_rule, interval_rule
-from sqlqueue._schedules.values import Schedule, make_schedule
 from sqlqueue.errors import OptionError, RegistrationError
 
 from .parts import HasParts
 
 if TYPE_CHECKING:
+    from sqlqueue._schedules import rules
+    from sqlqueue._schedules import values as schedules
     from sqlqueue.relay import _relay as relays
 else:
+    rules = LazyModule("sqlqueue._schedules.rules")
+    schedules = LazyModule("sqlqueue._schedules.values")
     relays = LazyModule("sqlqueue.relay._relay")
 
 __all__ = ["DefiningMethods"]
@@ -154,10 +156,10 @@ class DefiningMethods(HasParts):
                         f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))"
                     )
                 if isinstance(schedule, str):
-                    rule = cron_rule(known_as, schedule, default=self._parts.schedules.timezone)
+                    rule = rules.cron_rule(known_as, schedule, default=self._parts.schedules.timezone)
                 else:
-                    rule = interval_rule(known_as, schedule)
-                self._parts.schedules.add(Schedule(known_as, rule, job.bind))
+                    rule = rules.interval_rule(known_as, schedule)
+                self._parts.schedules.add(schedules.Schedule(known_as, rule, job.bind))
             return job
 
         return register if function is None else register(function)
@@ -314,7 +316,7 @@ class DefiningMethods(HasParts):
         is_utc = timezone == "UTC"
         zone = None if is_utc else timezone
         default = UTC if is_utc else self._parts.schedules.timezone
-        made = make_schedule(
+        made = schedules.make_schedule(
             "schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap
         )
         named = {shard, self._database.shard, *shards_in(made.work())} - {None}

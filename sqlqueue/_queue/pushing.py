@@ -10,10 +10,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from sqlqueue._database.connections.sessions import session_first
 from sqlqueue._model.jobs.job import BoundJob, Pushed
-from sqlqueue._model.jobs.options import (
-    PushOptionValues,
-    check_id,
-)
+from sqlqueue._model.jobs.options import PushOptionValues, check_id
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._producer.once import once
 

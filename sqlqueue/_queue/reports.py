@@ -10,9 +10,7 @@ from typing import Any
 
 import sqlqueue
 from sqlqueue._model.arguments.json_codecs import JSON
-from sqlqueue._model.jobs.options import (
-    Key,
-)
+from sqlqueue._model.jobs.options import Key
 
 from .parts import HasParts
 

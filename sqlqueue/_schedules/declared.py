@@ -11,15 +11,20 @@ from collections.abc import Mapping
 from contextlib import suppress
 from copy import copy
 from datetime import tzinfo
+from typing import TYPE_CHECKING
 
 from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS
 from sqlqueue._model.jobs.workflows import jobs_in
+from sqlqueue._model.lazy_modules import LazyModule
 from sqlqueue._model.logs import warn
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import RegistrationError
 
-from .rules import shown_rule
-from .values import Schedule, describe_work
+if TYPE_CHECKING:
+    from sqlqueue._schedules import rules, values
+else:
+    rules = LazyModule("sqlqueue._schedules.rules")
+    values = LazyModule("sqlqueue._schedules.values")
 
 __all__ = ["DeclaredSchedules"]
 
@@ -33,19 +38,19 @@ class DeclaredSchedules:
         self.timezone = timezone
         """The default time zone of cron schedules."""
         self.shard: str | None = None
-        self._all: dict[str, Schedule] = {}
+        self._all: dict[str, values.Schedule] = {}
         self._has_worker = threading.Event()
         self._pusher = pusher
         self._lock = threading.Lock()
 
     @property
-    def by_name(self) -> Mapping[str, Schedule]:
+    def by_name(self) -> Mapping[str, values.Schedule]:
         declared = self._all.copy()
         if self.shard is None:
             return declared
         return {name: schedule for name, schedule in declared.items() if self.shards_of(schedule) <= {self.shard}}
 
-    def shards_of(self, schedule: Schedule) -> set[str]:
+    def shards_of(self, schedule: values.Schedule) -> set[str]:
         """
         The shards that a schedule and its jobs name. Not cached, because a route may be added after the declaration.
         """
@@ -70,7 +75,7 @@ class DeclaredSchedules:
         """
         self._has_worker.set()
 
-    def add(self, schedule: Schedule, *, may_be_late: bool = True) -> None:
+    def add(self, schedule: values.Schedule, *, may_be_late: bool = True) -> None:
         """
         Declare a schedule, and warn if that seems too late for other processes to know it.
 
@@ -85,7 +90,7 @@ class DeclaredSchedules:
             if known is not None and (known.rule, known.shard) != (schedule.rule, schedule.shard):
                 raise RegistrationError(
                     f"two schedules are named {schedule.name}: "
-                    f"{shown_rule(known.rule.text)}, and {shown_rule(schedule.rule.text)}"
+                    f"{rules.shown_rule(known.rule.text)}, and {rules.shown_rule(schedule.rule.text)}"
                 )
             self._all[schedule.name] = schedule
         if known is None and may_be_late and self._is_late():
@@ -101,7 +106,7 @@ class DeclaredSchedules:
         jobs = {}
         for name, schedule in self.by_name.items():
             with suppress(Exception):  # reported when it is due
-                jobs[name] = describe_work(schedule.work())
+                jobs[name] = values.describe_work(schedule.work())
         return jobs
 
     def _is_late(self) -> bool:

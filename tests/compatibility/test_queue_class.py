@@ -29,8 +29,12 @@ def test_the_reference_lists_every_member():
 
 def test_annotations_can_be_resolved():
     methods = {name: method for name, method in inspect.getmembers(Queue, inspect.isfunction) if name in MEMBERS}
-    # SQLAlchemy's asyncio extension needs greenlet, so its types are only imported for type checkers.
-    hints = {name: typing.get_type_hints(method) for name, method in methods.items() if "Async" not in str(method.__annotations__)}
+    # The types of sessions and of SQLAlchemy's asyncio extension are only imported for type checkers.
+    hints = {
+        name: typing.get_type_hints(method)
+        for name, method in methods.items()
+        if not re.search("Async|AnySession", str(method.__annotations__))
+    }
     assert hints["get"]["return"] == JobInfo | None
     assert hints["relay"]["return"] is Relay
     assert hints["on"]["kinds"] == type[Event]

@@ -34,7 +34,17 @@ def test_a_push_loads_a_small_part_of_the_package(host):
     assert program.wait() == 0
     modules = program.log.split()
     assert len(modules) <= MAX_MODULES
-    unused = ("_admin", "_consumer", "_execution", "_features.waiting", "_lifecycle.transition", "_worker", "events", "relay")
+    unused = (
+        "_admin",
+        "_consumer",
+        "_execution",
+        "_features.waiting",
+        "_lifecycle.transition",
+        "_schedules.rules",
+        "_worker",
+        "events",
+        "relay",
+    )
     assert [name for name in unused if f"sqlqueue.{name}" in modules] == []
 
 

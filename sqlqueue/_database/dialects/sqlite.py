@@ -16,7 +16,6 @@ from weakref import WeakSet
 
 import sqlalchemy as sa
 from sqlalchemy import event
-from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 from sqlalchemy.ext.compiler import compiles
 
@@ -70,11 +69,16 @@ class SQLite(Database):
     title = "SQLite"
     driver = "pysqlite"
     package = "sqlite3"
-    insert = staticmethod(sqlite.insert)
     poll_max = 0.2
     lease_grace = 1 / 3  # renewals wait for the one lock that there is
     locks_rows = False
     reuses_ids = True
+
+    @staticmethod
+    def insert(table: sa.Table) -> sa.Insert:
+        from sqlalchemy.dialects import sqlite  # its engine has loaded it, and other databases do not need it
+
+        return sqlite.insert(table)
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
