@@ -41,7 +41,7 @@ class Batches:
         One batch, or None. A batch is kept for 30 days after it has finished.
         """
         check_id(id)
-        return self._database.read(lambda connection: get_batch(connection, self._database.tables, id))
+        return self._database.query(get_batch, id)
 
     async def get_async(self, id: int) -> BatchInfo | None:
         """
@@ -59,7 +59,7 @@ class Batches:
         check_integer(limit, "limit")
         tables = self._database.tables
         where = (tables.batches.c.finished_at.is_(None) | (tables.batches.c.pending > 0),) if unfinished else ()
-        return self._database.read(lambda connection: list_batches(connection, tables, *where, limit=limit))
+        return self._database.query(list_batches, *where, limit=limit)
 
     def results(self, id: int | None, /, *, name: str | None = None) -> Iterator[Any]:
         """
@@ -119,10 +119,10 @@ class Batches:
         Members that are running or have stored steps go on. The others are skipped when a worker reaches them.
         `on_finish` is pushed when none is left. `on_success` and the chain's links after the batch are not.
         """
-        return self._database.write(lambda connection: cancel_batch(connection, self._database.tables, check_id(id)))
+        return self._database.change(cancel_batch, check_id(id))
 
     def forget(self, id: int) -> bool:
         """
         Delete the record of a batch that has finished. Returns False if there is none.
         """
-        return self._database.write(lambda connection: forget_batch(connection, self._database.tables, check_id(id)))
+        return self._database.change(forget_batch, check_id(id))

@@ -48,11 +48,11 @@ class Controls:
 
     def pause(self, queue: str) -> None:
         name = f"{store.PAUSE}{check_queue_name(queue)}"
-        self._database.write(lambda connection: store.set_control(connection, self._database.tables, name))
+        self._database.change(store.set_control, name)
 
     def resume(self, queue: str) -> bool:
         name = f"{store.PAUSE}{check_queue_name(queue)}"
-        return self._database.write(lambda connection: store.remove_control(connection, self._database.tables, name))
+        return self._database.change(store.remove_control, name)
 
     def paused(self) -> list[str]:
         """
@@ -64,7 +64,7 @@ class Controls:
         return sorted(store.paused_queues(names))
 
     def restart_workers(self) -> None:
-        self._database.write(lambda connection: store.set_control(connection, self._database.tables, store.RESTART))
+        self._database.change(store.set_control, store.RESTART)
 
     def cancel(self, id: int) -> bool:
         """
@@ -94,11 +94,10 @@ class Controls:
         check_queue_name(queue)
         deleted = 0
         above = 0
-        tables = self._database.tables
         # Exclude jobs that are pushed meanwhile, such as the callback of a batch that this ends.
         if last is None:
             last = last_queued_id(self._database)
-        while ids := self._database.read(partial(_waiting_ids, tables=tables, queue=queue, above=above, last=last)):
+        while ids := self._database.query(_waiting_ids, queue=queue, above=above, last=last):
             deleted += self.transition(partial(clear_jobs, queue=queue, ids=ids))
             above = ids[-1]
         return deleted
@@ -121,8 +120,7 @@ class Controls:
         """
         See `Queue.run_now`.
         """
-        tables = self._database.tables
-        return self._database.write(partial(run_now, tables=tables, id=check_id(id), skips_sleep=skip_wait))
+        return self._database.change(run_now, id=check_id(id), skips_sleep=skip_wait)
 
     def end_sleep(self, id: int, is_meant: Callable[[StepInfo], bool]) -> bool:
         """

@@ -7,7 +7,6 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 import sqlalchemy as sa
 
@@ -55,7 +54,7 @@ class Reports:
         if limit is None:
             return reporting(self._database.read)(lambda connection: queue_stats(connection, self._database.tables))
         check_integer(limit, "limit")
-        return self._database.read(lambda connection: limited_stats(connection, self._database.tables, limit))
+        return self._database.query(limited_stats, limit)
 
     def get(self, id: int) -> JobInfo | None:
         """
@@ -72,13 +71,12 @@ class Reports:
             return None
         self._registry.import_all()
         job = self._record(row)
-        tables = self._database.tables
         if STEPS.is_in(row["headers"]):
-            listing = partial(list_steps, tables=tables, job_id=id, shows_values=may_show_values(job, self._registry))
-            job = replace(job, steps=self._database.read(listing))
+            steps = self._database.query(list_steps, id, shows_values=may_show_values(job, self._registry))
+            job = replace(job, steps=steps)
         if CHILD.is_in(row["headers"]) and job.batch is not None:
-            job = replace(job, parent=self._database.read(partial(parent_of, tables=tables, batch=job.batch)))
-        return self._database.read(lambda connection: explain(connection, tables, row, job))
+            job = replace(job, parent=self._database.query(parent_of, job.batch))
+        return self._database.query(explain, row, job)
 
     def _record(self, row: sa.RowMapping) -> JobRecord:
         database = self._database
@@ -93,7 +91,7 @@ class Reports:
 
     def untaken_signals(self, limit: int) -> list[SignalInfo]:
         check_integer(limit, "limit")
-        return self._database.read(lambda connection: untaken_signals(connection, self._database.tables, limit))
+        return self._database.query(untaken_signals, limit)
 
     def stored_result(self, id: int) -> tuple[JSON, str | None]:
         """
@@ -121,7 +119,7 @@ class Reports:
 
     def _row(self, id: int) -> sa.RowMapping | None:
         check_id(id)
-        return self._database.read(lambda connection: read_job(connection, self._database.tables, id))
+        return self._database.query(read_job, id)
 
     def search(self, *, visible_only: bool = False) -> Search:
         """
@@ -154,8 +152,7 @@ class Reports:
         """
         wanted = JobFilter(since=since, queue=queue)
         start = (wanted.since or self._database.now() - timedelta(hours=1)).astimezone(UTC)
-        tables = self._database.tables
-        return self._database.read(lambda connection: read_job_stats(connection, tables, start, wanted.queue))
+        return self._database.query(read_job_stats, start, wanted.queue)
 
     def workers(self) -> list[WorkerInfo]:
         """

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.steps.descendants import joins_of, read_level
@@ -48,11 +47,10 @@ class TreeCancellation:
         """
         while locked := self._cancel_all([self._id]):
             self._pause(locked[0])
-        tables = self._database.tables
-        batches = self._database.read(partial(joins_of, tables=tables, job_ids=[self._id]))
+        batches = self._database.query(joins_of, job_ids=[self._id])
         seen = set(batches)
         while batches:
-            level = self._database.read(partial(read_level, tables=tables, batches=batches))
+            level = self._database.query(read_level, batches=batches)
             locked = self._cancel_all([*level.queued])
             new = level.below - seen
             if locked and not new:

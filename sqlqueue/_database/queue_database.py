@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from copy import copy
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["KeyStore", "QueueDatabase", "SessionFactory", "is_async_instance"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
 SessionFactory: TypeAlias = "Callable[[], Session] | Callable[[], AsyncSession]"
 
@@ -295,6 +296,22 @@ class QueueDatabase:
         Run a function in a short transaction on the queue's own connections. See `Transactions.write`.
         """
         return self._configured().write(operation, **options)
+
+    def query(
+        self, statement: Callable[Concatenate[sa.Connection, Tables, P], T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """
+        `read` for a statement function, which takes the connection and the tables before its own arguments.
+        """
+        return self.read(lambda connection: statement(connection, self.tables, *args, **kwargs))
+
+    def change(
+        self, statement: Callable[Concatenate[sa.Connection, Tables, P], T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """
+        `write` for a statement function, which takes the connection and the tables before its own arguments.
+        """
+        return self.write(lambda connection: statement(connection, self.tables, *args, **kwargs))
 
     def now(self) -> datetime:
         """

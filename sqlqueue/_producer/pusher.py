@@ -60,6 +60,8 @@ else:
 __all__ = ["Pusher", "SizedJob"]
 
 
+FilledOptions = dict[tuple[str, int], PushOptions]
+
 OWN_DUPLICATE = (
     "has pushed a job with its own unique key, which was dropped as a duplicate. If that was its successor, "
     'give it another key, or use unique_until="started" without unique_for, and ordered_by to run them in turn'
@@ -183,7 +185,7 @@ class Pusher(Router):
         pusher = self.routed(session, method, (job.options.shard for job in jobs if isinstance(job, BoundJob)))
         if pusher is not self:
             return pusher.push_many(session, jobs, method)
-        filled: dict[tuple[str, int], PushOptions] = {}
+        filled: FilledOptions = {}
         jobs = [self._prepare(job, filled) for job in jobs]
         if (recipient := self.recipient(session)) is not None:
             return sum(recipient.push(session, with_shard(job, self.shard)).created for job in jobs)
@@ -213,7 +215,7 @@ class Pusher(Router):
         Args:
             batch: the running batch that they become members of.
         """
-        filled: dict[tuple[str, int], PushOptions] = {}
+        filled: FilledOptions = {}
         workflows = [replace_jobs(workflow, lambda job: self._prepare(job, filled)) for workflow in workflows]
         if (recipient := self.recipient(session)) is not None:
             pushed = [recipient.push_workflow(session, with_shard(workflow, self.shard)) for workflow in workflows]
@@ -280,7 +282,7 @@ class Pusher(Router):
         """
         Do all that a push does before it writes.
         """
-        filled: dict[tuple[str, int], PushOptions] = {}
+        filled: FilledOptions = {}
         prepared = [self._prepare(job, filled) for job in jobs]
         if self._listeners.kinds and events.JobPushing in self._listeners.kinds:
             for job in prepared:
@@ -327,7 +329,7 @@ class Pusher(Router):
         with tracing.untraced():
             return replace_jobs(workflow, partial(self._prepare, filled={}))
 
-    def _prepare(self, job: BoundJob, filled: dict[tuple[str, int], PushOptions]) -> BoundJob:
+    def _prepare(self, job: BoundJob, filled: FilledOptions) -> BoundJob:
         """
         Check a job before anything is sent, encrypt its sensitive arguments, and fill in its headers.
 

@@ -15,6 +15,7 @@ from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementE
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.sessions import check_async, check_session, producer_connection
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
 from sqlqueue._database.shards import find_shard
 from sqlqueue._features.steps.signals import Answer
 from sqlqueue._model.jobs.job import BoundJob, Pushed
@@ -69,7 +70,7 @@ class Router:
 
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
         self.registry = registry
-        self.tables = database.tables
+        self.tables: Tables = database.tables
         self.shard: str | None = None
         self.local_wakeups: LocalWakeups = LocalWakeups()
         self.interceptors: list[Interceptor] = []

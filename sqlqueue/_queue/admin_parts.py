@@ -35,12 +35,12 @@ class AdminParts:
         pusher: Pusher,
         declared: DeclaredSchedules,
     ) -> None:
-        self.deliveries = Deliveries(database, registry, listeners)
-        self.reports = Reports(database, registry)
-        self.controls = Controls(database, registry, self.deliveries.follow_up)
-        self.changed_retries = ChangedRetries(database, registry, pusher.max_payload)
-        self.failed = FailedJobs(database, self.changed_retries)
-        self.finished = FinishedJobs(self.reports)
-        self.results = Results(database, registry)
-        self.batches = Batches(database, pusher, self.results)
-        self.schedules = Schedules(database, registry, pusher, declared)
+        self.deliveries: Deliveries = Deliveries(database, registry, listeners)
+        self.reports: Reports = Reports(database, registry)
+        self.controls: Controls = Controls(database, registry, self.deliveries.follow_up)
+        self.changed_retries: ChangedRetries = ChangedRetries(database, registry, pusher.max_payload)
+        self.failed: FailedJobs = FailedJobs(database, self.changed_retries)
+        self.finished: FinishedJobs = FinishedJobs(self.reports)
+        self.results: Results = Results(database, registry)
+        self.batches: Batches = Batches(database, pusher, self.results)
+        self.schedules: Schedules = Schedules(database, registry, pusher, declared)

@@ -127,7 +127,7 @@ class Scheduler:
         """
         In place of `run`, for `drain()`: push each stored schedule that is due once, however late it is.
         """
-        present, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
+        present, first_due = self._database.query(clock_and_first_due)
         while first_due is not None and first_due <= present and self._fire_stored(present) == MAX_IDS_PER_STATEMENT:
             pass
 
@@ -137,7 +137,7 @@ class Scheduler:
         """
         if schedules := list(self._declared.by_name.values()):
             seen_at = (moment or self._database.now()) - LIVE + HANDOVER_TIME
-            self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at, wait=True))
+            self._database.change(set_seen, schedules, seen_at, wait=True)
 
     def late_schedules(self) -> set[str]:
         """
@@ -167,7 +167,7 @@ class Scheduler:
         stored_rules = {name: row.rule for name, row in rows.items()}
         ours = [schedule for schedule in schedules if stored_rules.get(schedule.name) == schedule.rule.text]
         if stale := [schedule for schedule in ours if present - rows[schedule.name].seen_at > CONFIRM_EVERY]:
-            self._database.write(lambda connection: set_seen(connection, self._tables, stale, present, wait=False))
+            self._database.change(set_seen, stale, present, wait=False)
         jobs = cache(self._declared.jobs)
         for schedule in schedules:
             name = schedule.name
@@ -249,17 +249,17 @@ class Scheduler:
             if _is_conflict(error):  # the whole database is locked
                 raise
             if only is None or len(only) > 1:
-                names = only or database.read(lambda connection: due_names(connection, tables, moment))
+                names = only or database.query(due_names, moment)
                 middle = len(names) // 2
                 return sum(self._fire_stored(moment, half) for half in (names[:middle], names[middle:]) if half)
             (culprit,) = only
             if isinstance(error, LockTimeout):
-                if database.write(lambda connection: record_wait(connection, tables, culprit, moment)):
+                if database.change(record_wait, culprit, moment):
                     log_wait(culprit)
                 return 1
             firings = []
             errors = {culprit: first_line(error)}
-            database.write(lambda connection: record_error(connection, tables, culprit, errors[culprit], moment))
+            database.change(record_error, culprit, errors[culprit], moment)
         for firing in firings:
             log_skips(firing.name, firing.skips)
         for name, text in errors.items():
@@ -287,7 +287,7 @@ class Scheduler:
         return self._database.write(write)
 
     def _announce(self, jobs: Mapping[str, str], moment: datetime) -> None:
-        self._database.write(lambda connection: announce(connection, self._tables, jobs, moment))
+        self._database.change(announce, jobs, moment)
         conflicts = self._database.read(
             lambda connection: find_conflicts(connection, self._tables, jobs), autocommit=True
         )

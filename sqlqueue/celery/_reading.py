@@ -5,7 +5,6 @@ The queries behind Celery's read-only questions.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from functools import partial
 from typing import TypeVar
 
 import sqlalchemy as sa
@@ -42,7 +41,7 @@ def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> di
     for shard in shards:
         database = parts_of(shard).database
         try:
-            results[database.shard] = database.read(partial(query, tables=database.tables))
+            results[database.shard] = database.query(query)
         except DATABASE_ERRORS as error:
             if needs_all or (shard is shards[-1] and not results):
                 raise Unreachable(f"sqlqueue cannot read its database: {first_line(error)}") from error

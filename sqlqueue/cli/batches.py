@@ -13,7 +13,7 @@ from sqlqueue._admin.batch_queries import BatchInfo
 from sqlqueue._queue import Queue
 
 from .app import Failure, open_queue, takes_database
-from .job_options import JOB_ID, LIMIT, takes_json
+from .job_options import JOB_ID, takes_json, takes_limit
 from .output import add_to_total, format_time, plural, print_fields, print_json, print_table
 
 __all__ = ["batches"]
@@ -31,7 +31,7 @@ def batches() -> None:
 
 @batches.command("list")
 @click.option("--unfinished", is_flag=True, help="Only batches with members that have not ended.")
-@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
+@takes_limit
 @takes_json
 @takes_database
 def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 import click
 import sqlalchemy as sa
@@ -252,12 +251,12 @@ def _examine_keys(queue: Queue) -> Iterator[Finding]:
     keyring = parts_of(queue).registry.keyring
     remedy = "put it back into encryption_keys, and keep it until «sqlqueue reencrypt» says that it can be removed"
     if setting("app") is not None:
-        for id in sorted(database.read(partial(find_missing_keys, tables=database.tables, known=keyring.ids))):
+        for id in sorted(database.query(find_missing_keys, known=keyring.ids)):
             yield (
                 f"stored arguments need the encryption key with the id {id}, and the application does not have it",
                 remedy,
             )
-    elif count := database.read(partial(count_waiting_for_keys, tables=database.tables, limit=COUNT_LIMIT)):
+    elif count := database.query(count_waiting_for_keys, limit=COUNT_LIMIT):
         yield f"workers lack the encryption key of {plural(count, 'job')}", remedy
 
 
@@ -270,11 +269,9 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     database = parts_of(queue).database
     beside = [shard.engine for shard in database.shards.values() if is_same_database(shard.source, database.engine)]
     of_shards = {schema_of(engine, database.tables.jobs) for engine in beside}  # each has its own report
-    schemas = database.read(
-        lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)
-    )
+    schemas = database.query(database_of(database.engine.dialect).other_schemas)
     for schema in schemas:
-        if schema not in of_shards and database.read(partial(is_unserved, tables=database.tables, schema=schema)):
+        if schema not in of_shards and database.query(is_unserved, schema=schema):
             yield (
                 f"jobs are pending in the schema {schema}, and no live worker serves it",
                 "start a worker whose engine has that schema_translate_map, "
@@ -300,17 +297,17 @@ def _examine_start(queue: Queue) -> Iterator[Finding]:
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:
     database = parts_of(queue).database
     own = parts_of(queue).schedules.jobs()
-    for conflict in database.read(lambda connection: find_conflicts(connection, database.tables, own)).values():
+    for conflict in database.query(find_conflicts, own).values():
         yield conflict, "unless a deploy is replacing one by the other, give them different names"
     if setting("app") is not None:
-        for job, name in database.read(lambda connection: scheduled_jobs(connection, database.tables)).items():
+        for job, name in database.query(scheduled_jobs).items():
             if not parts_of(queue).registry.knows(job):
                 yield (
                     f"schedule {name} pushes {job}, and the application has no such job",
                     "import its module, add this name to its replacement's aliases=, or forget the schedule",
                 )
     shard = "" if database.shard is None else f" --shard {database.shard}"
-    for name, until in sorted(database.read(partial(find_schedules_ahead, tables=database.tables)).items()):
+    for name, until in sorted(database.query(find_schedules_ahead).items()):
         yield (
             f"schedule {name} pushes nothing until {format_time(until)}, although its rule is due earlier",
             f"check that the database's clock is correct again, and run: sqlqueue schedules resume {name}{shard}",

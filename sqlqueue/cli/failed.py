@@ -28,7 +28,7 @@ from ._types import QUEUE, TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, tell, with_options
 from .changed_retry import read_assignments, retry_changed
 from .cutoffs import open_with_cutoff
-from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
+from .job_options import JOB_ID, change_each, takes_arguments, takes_json, takes_limit, takes_queue
 from .output import (
     add_to_total,
     cut,
@@ -60,7 +60,7 @@ takes_ids: Decorator = with_options(
     ),
 )
 takes_filters: Decorator = with_options(
-    click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue."),
+    takes_queue,
     click.option("--name", metavar="NAME", help="Only jobs with this name."),
     click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
@@ -76,7 +76,7 @@ takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only co
 @failed.command("list")
 @takes_filters
 @click.option("--group", is_flag=True, help="Count them by job and error instead.")
-@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
+@takes_limit
 @takes_json
 @takes_database
 def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:

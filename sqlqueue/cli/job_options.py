@@ -11,10 +11,11 @@ import click
 
 from sqlqueue.errors import LockTimeout
 
+from ._types import QUEUE
 from .app import Decorator, Failure
 from .output import plural
 
-__all__ = ["JOB_ID", "LIMIT", "change_each", "takes_arguments", "takes_json"]
+__all__ = ["JOB_ID", "LIMIT", "change_each", "takes_arguments", "takes_json", "takes_limit", "takes_queue"]
 
 
 class _Id(click.IntRange):
@@ -31,6 +32,10 @@ class _Id(click.IntRange):
 JOB_ID = _Id(1, 2**63 - 1)
 LIMIT = click.IntRange(1, 10**9)
 takes_json: Decorator = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+takes_limit: Decorator = click.option(
+    "--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many."
+)
+takes_queue: Decorator = click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 takes_arguments: Decorator = click.option(
     "--arguments", "with_arguments", is_flag=True, help="Print the arguments, except sensitive ones. Needs --app."
 )

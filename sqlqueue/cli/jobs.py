@@ -40,7 +40,7 @@ from ._types import DURATION, QUEUE, TIMESTAMP, choice
 from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume
 from .failed import failed
-from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
+from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json, takes_limit, takes_queue
 from .job_waits import explain_unchanged
 from .output import (
     add_to_total,
@@ -106,7 +106,7 @@ def jobs() -> None:
 
 @jobs.command("list")
 @click.argument("search", nargs=-1, metavar="[SEARCH]…")
-@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
+@takes_queue
 @click.option("--name", metavar="NAME", help="Only jobs with exactly this name.")
 @click.option(
     "--state",
@@ -130,7 +130,7 @@ def jobs() -> None:
     default="newest",
     help="duration lists running and kept jobs, longest first.",
 )
-@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
+@takes_limit
 @takes_arguments
 @takes_json
 @takes_database
@@ -225,7 +225,7 @@ def _as_json(job: JobRecord, former_state: str, *, with_arguments: bool) -> dict
     type=TIMESTAMP,
     help="The start of the period, as in 6h (ago) or today. The default is 1h. Statistics are kept for two days.",
 )
-@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
+@takes_queue
 @takes_json
 @takes_database
 def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None:
@@ -251,7 +251,7 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
 
 
 @jobs.command("keys")
-@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
+@takes_queue
 @click.option("--limit", type=LIMIT, default=20, show_default=True, help="Show at most this many.")
 @takes_json
 @takes_database
@@ -289,7 +289,7 @@ def cancel_jobs(ids: Sequence[int], *, children: bool = False) -> None:
 
     def cancel(id: int) -> bool:
         is_cancelled = queue.cancel(id, children=children)
-        if not children and (left := database.read(partial(queued_descendants, tables=database.tables, job_id=id))):
+        if not children and (left := database.query(queued_descendants, job_id=id)):
             unfinished = plural(len(left), "unfinished child job")
             hints.append(f"job {id} has {unfinished}: to cancel the whole tree, add --children")
         return is_cancelled

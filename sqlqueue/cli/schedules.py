@@ -13,6 +13,7 @@ from sqlqueue._queue import parts_of
 from sqlqueue._schedules.values import ScheduleInfo
 
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
+from .job_options import takes_json
 from .output import add_to_total, format_time, print_json, print_lines, table
 
 __all__ = ["schedules"]
@@ -34,7 +35,7 @@ def schedules() -> None:
 @click.option(
     "--limit", type=click.IntRange(min=1), help=f"Show at most this many.  [default: {DEFAULT_LIMIT}; all with --json]"
 )
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@takes_json
 @takes_database
 def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool) -> None:
     """

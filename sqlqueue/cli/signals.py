@@ -14,7 +14,7 @@ from sqlqueue._queue import parts_of
 
 from ._types import DURATION
 from .app import Failure, open_queue, takes_database
-from .job_options import LIMIT, takes_json
+from .job_options import takes_json, takes_limit
 from .output import format_time, print_json, print_table
 
 REFUSALS = {
@@ -66,7 +66,7 @@ def _parsed(value: str | None) -> object:
 
 
 @click.command()
-@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
+@takes_limit
 @takes_json
 @takes_database
 def signals(limit: int, as_json: bool) -> None:

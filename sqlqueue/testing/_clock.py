@@ -94,7 +94,7 @@ class Clock:
         registry = parts_of(self._queue).registry
         for shard in shards_on(self._queue, on, "advance"):
             with database_on(shard, on, "advance") as database:
-                database.write(lambda connection: _move_back(connection, database.tables, registry, length))
+                database.change(_move_back, registry, length)
         for outlet in registry.outlets.values():
             outlet.shorten_pause(length)
 

@@ -206,7 +206,7 @@ class _Inline:
         if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
             on = None if is_same_database(self._database.source, outer.engine) else outer.engine
         with database_on(self._queue, on, "inline") as database:
-            database.write(lambda connection: make_new_jobs_due(connection, database.tables, self._left_alone))
+            database.change(make_new_jobs_due, self._left_alone)
             with closing(_InlineWorker(self._queue, database, self._left_alone, self._session)) as worker:
                 runs = worker.drain()
         self._runs += runs

@@ -138,7 +138,7 @@ def _list_batches(view: View, inside: int | None, before_id: int | None) -> dict
     where = [batches.id < (before_id or MAX_ID)]
     if inside is not None:
         where.append(batches.batch_id == inside)
-    found = database.read(lambda connection: list_batches(connection, database.tables, *where, limit=PAGE_SIZE + 1))
+    found = database.query(list_batches, *where, limit=PAGE_SIZE + 1)
     older = {"before_id": found[-2].id} if len(found) > PAGE_SIZE else None
     return {"batches": found[:PAGE_SIZE], "older_batches": older}
 

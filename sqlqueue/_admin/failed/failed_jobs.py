@@ -209,8 +209,7 @@ class FailedJobs:
                 "error is empty and would match nearly every failed job: give a string, or ask for all of them"
             )
         groups, cutoff = self._selected(id, all, filters)
-        forget = partial(forget_failed, tables=self._tables, cutoff=cutoff)
-        return sum(self._database.write(partial(forget, ids=ids)) for ids in groups)
+        return sum(self._database.change(forget_failed, ids, cutoff=cutoff) for ids in groups)
 
     def _retry(self, ids: Sequence[int], cutoff: datetime, to_queue: str | None, report: RetryReport) -> int:
         def write(connection: sa.Connection) -> tuple[dict[int, str], RetryReport]:
@@ -263,12 +262,12 @@ class FailedJobs:
         return self._by_filter([*where, ~failed_since(self._tables, cutoff)]), cutoff
 
     def _without_cancelled(self, ids: Sequence[int]) -> Sequence[int]:
-        cancelled = self._database.read(partial(cancelled_among, tables=self._tables, ids=ids))
+        cancelled = self._database.query(cancelled_among, ids=ids)
         return [id for id in ids if id not in cancelled]
 
     def _by_filter(self, where: Conditions) -> Iterator[Sequence[int]]:
         above = 0
-        while group := self._database.read(partial(select_failed, tables=self._tables, where=where, above=above)):
+        while group := self._database.query(select_failed, where=where, above=above):
             yield group
             above = group[-1]
 

@@ -34,7 +34,7 @@ def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[
     keys, next_since = database.read(
         lambda connection: expired_keys(connection, database.tables, since), autocommit=True
     )
-    deleted = database.write(lambda connection: delete_expired_keys(connection, database.tables, keys)) if keys else 0
+    deleted = database.change(delete_expired_keys, keys) if keys else 0
     return deleted >= MAX_DELETED, next_since
 
 

@@ -77,7 +77,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
         raise NotConfigured("the queue has no encryption_keys")
     tables = database.tables
     report = Reencrypted()
-    encrypted = database.read(partial(encrypted_columns, tables=tables))
+    encrypted = database.query(encrypted_columns)
     for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
         before = report.rewritten
         report = Reencrypted(rewritten=before)
@@ -86,7 +86,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
         if report.rewritten == before and not report.busy:
             break
     old_ids = registry.keyring.ids[1:]
-    report.old_keys = [database.read(partial(_count, tables=tables, encrypted=encrypted, id=id)) for id in old_ids]
+    report.old_keys = [database.query(_count, encrypted=encrypted, id=id) for id in old_ids]
     if names := [job.name for job in registry.jobs() if job.signature.sensitive]:
         plain = sa.or_(*(tables.keys.c.key.startswith(arguments_prefix(name), autoescape=True) for name in names))
         query = _held(tables).where(plain)

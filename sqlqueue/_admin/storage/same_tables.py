@@ -35,11 +35,11 @@ def marked(database: QueueDatabase) -> Iterator[Callable[[sa.Connection], bool]]
     """
     tables = database.tables
     mark = _new_mark()
-    database.write(partial(_insert, tables=tables, mark=mark))
+    database.change(_insert, mark=mark)
     try:
         yield lambda connection: has_row(connection, sa.select(tables.keys.c.key).where(tables.keys.c.key == mark))
     finally:
-        database.write(partial(_delete, tables=tables, mark=mark))
+        database.change(_delete, mark=mark)
 
 
 def check_shard_is_distinct(database: QueueDatabase) -> None:
@@ -92,7 +92,7 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
     own = str(database.shard)
     if isinstance(answers.get(own), Exception):
         # The worker waits for its own shard, or gets its error.
-        database.write(partial(_insert, tables=tables, mark=marks[own]))
+        database.change(_insert, mark=marks[own])
         answers[own] = database.read(read)
     seen = {name: answer for name, answer in answers.items() if isinstance(answer, set)}
     ask_shards(seen, lambda name: _once(shards[name], partial(_delete, tables=tables, mark=marks[name])))

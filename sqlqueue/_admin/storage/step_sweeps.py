@@ -68,7 +68,7 @@ class StepSweeps:
 
         rows, chosen = self._database.read(read, autocommit=True)
         # A page of equal values is read again only while that deletes some.
-        has_changed = bool(chosen) and self._database.write(lambda connection: change(connection, tables, chosen)) != 0
+        has_changed = bool(chosen) and self._database.change(change, chosen) != 0
         has_more = len(rows) == MAX_IDS_PER_STATEMENT and (has_changed or rows[0][0] != rows[-1][0])
         self._positions[column.name] = rows[-1][0] if has_more else None
         return has_more and has_changed

@@ -19,7 +19,7 @@ from sqlalchemy.pool import AssertionPool, SingletonThreadPool, StaticPool
 from sqlqueue._database.dialects.base import Database
 from sqlqueue._database.dialects.failover import follow_failovers
 from sqlqueue._database.dialects.postgresql import prepare_nothing_behind_a_pooler
-from sqlqueue._database.dialects.urls import consumer_url, database_of, has_server
+from sqlqueue._database.dialects.urls import consumer_url, database_of, has_server, url_of
 from sqlqueue._database.errors import ErrorKind, kind_of, note_failed_connect
 from sqlqueue._database.patches.keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
 from sqlqueue._database.patches.listeners import protect_errors
@@ -48,7 +48,7 @@ def consumer_engine(source: URL | Engine) -> Engine:
     If `source` is an Engine with our driver, its pool is copied with the application's listeners, but without its
     connections. With another driver, only the connection arguments are copied.
     """
-    url = consumer_url(source if isinstance(source, URL) else source.url)
+    url = consumer_url(url_of(source))
     database = _usable(url)
     options: dict[str, Any] = {"hide_parameters": True, "execution_options": _inherited_options(source)}
     pool_class = _pool_class(url, database, on_psycopg=KeepingSharingPool, on_server=SharingPool)
@@ -76,7 +76,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     """
     An engine for pushes and transactional handlers, if the queue was given a URL or an AsyncEngine.
     """
-    url = consumer_url(source if isinstance(source, URL) else source.url)
+    url = consumer_url(url_of(source))
     database = _usable(url)
     arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
     pool_class = _pool_class(url, database, on_psycopg=KeepingPool, on_server=ShrinkingPool)

@@ -17,7 +17,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
-from sqlqueue._database.dialects.urls import database_of, has_server
+from sqlqueue._database.dialects.urls import database_of, has_server, url_of
 from sqlqueue._database.errors import is_prepared_statement_error
 from sqlqueue._database.patches.keeping import KeepingPool
 from sqlqueue._database.patches.pools import ShrinkingPool
@@ -45,7 +45,7 @@ class Transactions:
         self._own: OwnEngine = OwnEngine(lambda: watch_own(consumer_engine(source), self.silence))
         self.shrink = self._own.shrink
         self.silence: SilenceWatch = SilenceWatch(self._own.get)
-        self._has_server = has_server(source if isinstance(source, URL) else source.url)
+        self._has_server = has_server(url_of(source))
         if isinstance(source, Engine):
             follow_failovers(source)
 

@@ -33,6 +33,7 @@ __all__ = [
     "has_server",
     "missing_file",
     "read_url",
+    "url_of",
     "with_paths_from",
 ]
 
@@ -67,6 +68,10 @@ def database_of(dialect: sa.Dialect | type[sa.Dialect]) -> Database:
     return DATABASES[dialect.name]
 
 
+def url_of(source: URL | sa.Engine) -> URL:
+    return source if isinstance(source, URL) else source.url
+
+
 def has_server(url: URL) -> bool:
     """
     Whether a URL names a database server and not SQLite. It may be a database that sqlqueue does not support.
@@ -92,7 +97,7 @@ def broker_label(source: URL | Engine) -> str:
     """
     The database as a broker URL, for display. The query is left out, as it may hold a password too.
     """
-    url = source if isinstance(source, URL) else source.url
+    url = url_of(source)
     plain = url.set(drivername=url.get_backend_name(), query={})
     return BROKER_SCHEME + plain.render_as_string(hide_password=True)
 
@@ -101,7 +106,7 @@ def missing_file(source: URL | Engine) -> str | None:
     """
     The path of a SQLite database if the file does not exist. Connecting would create an empty one.
     """
-    url = source if isinstance(source, URL) else source.url
+    url = url_of(source)
     is_file = url.get_backend_name() == "sqlite" and url.database and not url.database.startswith((":memory:", "file:"))
     return os.path.abspath(str(url.database)) if is_file and not os.path.exists(str(url.database)) else None
 
