@@ -29,7 +29,14 @@ EXEMPT = {
     r"Headers\.(are_read|reading) removed": "hooks for the library",
 }
 # Users reach these through attributes and results, where griffe does not look.
-REACHED = "import sqlqueue; q = sqlqueue.Queue(); print(*(f'{n}={type(v).__module__}.{type(v).__name__}' for n, v in vars(q).items()))"
+REACHED = """
+import sqlqueue
+queue = sqlqueue.Queue()
+for name in dir(queue):
+    if name in ("failed", "batches", "schedules", "headers"):
+        kind = type(getattr(queue, name))
+        print(f"{name}={kind.__module__}.{kind.__name__}")
+"""
 
 
 @cache  # each release is compared with today's code, which takes seconds to read
@@ -43,7 +50,7 @@ def api_breaks(old, new):
     before, old_parts = api_of(old)
     after, new_parts = api_of(new)
     pairs = [(before, after)]
-    for name in old_parts.keys() & {"failed", "batches", "schedules", "headers"}:
+    for name in old_parts:
         pairs.append((before[old_parts[name].removeprefix("sqlqueue.")], after[new_parts[name].removeprefix("sqlqueue.")]))
     found = {describe(one) for pair in pairs for one in griffe.find_breaking_changes(*pair) if matters(one, before)}
     return sorted(text for text in found if not any(re.match(pattern, text) for pattern in EXEMPT))

@@ -5,10 +5,11 @@
 import inspect
 import pydoc
 import re
-import sys
 import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from functools import cached_property
 from unittest import mock
 
 import pytest
@@ -59,7 +60,6 @@ def test_a_part_can_be_patched_and_each_shard_has_its_own(part, tmp_path):
     assert len({of_whole, getattr(queue.shard("eu"), part), getattr(queue.shard("us"), part)}) == 3
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="cached_property has a lock")
 def test_threads_that_race_get_the_same_part(monkeypatch):
     both_build = threading.Barrier(2, timeout=PATIENCE)
 
@@ -67,6 +67,7 @@ def test_threads_that_race_get_the_same_part(monkeypatch):
         both_build.wait()
 
     monkeypatch.setattr(type(Queue().failed), "__init__", meet)
+    monkeypatch.setattr(cached_property, "lock", property(lambda _: nullcontext()), raising=False)  # as from Python 3.12 on
     queue = Queue()
     with ThreadPoolExecutor(2) as pool:
         first, second = pool.map(lambda _: queue.failed, range(2))

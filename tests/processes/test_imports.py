@@ -2,11 +2,13 @@
 A process that pushes imports little, and a worker imports nothing after its start.
 """
 
+import ast
 import shutil
 from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.slow
@@ -62,3 +64,13 @@ def test_a_worker_and_its_children_import_nothing_after_their_start(host, comman
     eventually(lambda: host.queue.failed.list(name="failing"))
     assert worker.stop() == 0
     assert host.notes("imported", 0) == []
+
+
+def test_no_function_of_the_core_imports_our_modules():
+    """This covers what a short run does not reach, such as rare maintenance."""
+    paths = [path for folder in ("_*", "middleware", "relay") for path in (ROOT / "sqlqueue").glob(f"{folder}/**/*.py")]
+    assert paths
+    nodes = (node for path in paths for node in ast.walk(ast.parse(path.read_text())))
+    functions = (node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
+    imports = [ast.unparse(node) for function in functions for node in ast.walk(function) if isinstance(node, ast.Import | ast.ImportFrom)]
+    assert [line for line in imports if line.split()[1].startswith((".", "sqlqueue"))] == []
