@@ -22,9 +22,9 @@ EXEMPT = {
     r"Queue removed base": "private mixins",
     r"(Queue\.(wakes|interception|subscribers|routing|effective)|BoundJob\.producer) removed": "they took or returned private types",
     r"(Death\.strikes|Drained\.add|Pushes\.push|InlineRuns\.(push|once|commits|first_times|takes_any_session))\b": "hooks for the library",
-    r"(Queue\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading.md",
+    r"(ClaimingMethods\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading.md",
     r"(Queue|JobContext)\.__init__\((queue_middleware|headers)\) changed default": "None means the same as the empty mapping",
-    r"Queue\.schedule\(timezone\) changed default": "None is the time zone of the queue, which is UTC unless it is given",
+    r"DefiningMethods\.schedule\(timezone\) changed default": "None is the time zone of the queue, which is UTC unless it is given",
     r"FailedJobs\.count\((self|queue)\) changed kind": "as a keyword it is one of the filters",
     r"Headers\.(are_read|reading) removed": "hooks for the library",
 }

@@ -9,8 +9,9 @@ import selectors
 import socket
 import sqlite3
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from typing import Any
 from weakref import WeakSet
 
@@ -74,11 +75,11 @@ class SQLite(Database):
     locks_rows = False
     reuses_ids = True
 
-    @staticmethod
-    def insert(table: sa.Table) -> sa.Insert:
+    @cached_property
+    def insert(self) -> Callable[[sa.Table], Any]:  # type: ignore[override]  # it is never assigned
         from sqlalchemy.dialects import sqlite  # its engine has loaded it, and other databases do not need it
 
-        return sqlite.insert(table)
+        return sqlite.insert
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
