@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from sqlqueue._model.text.tracebacks import format_error
 from sqlqueue.logs import JobFilter, JSONFormatter
 
 from .output import printable
@@ -43,8 +44,9 @@ class _TextFormatter(logging.Formatter):
         return printable(f"{time} {record.levelname} {record.name}{job} {record.message}", keep_newlines=True)
 
     def formatException(self, ei: Any) -> str:
+        _, error, trace = ei
         # Without a traceback there is only the error, which the message names already.
-        return printable(super().formatException(ei), keep_newlines=True) if ei[2] else ""
+        return printable(format_error(error, trace).removesuffix("\n"), keep_newlines=True) if trace else ""
 
 
 def _prints(handler: logging.Handler) -> bool:

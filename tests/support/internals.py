@@ -115,7 +115,7 @@ from sqlqueue._model.runs.context import context_of, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
-from sqlqueue._model.text import parsing
+from sqlqueue._model.text import parsing, tracebacks
 from sqlqueue._model.text.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
@@ -370,6 +370,7 @@ __all__ = [
     "take_permits",
     "timeouts",
     "to_json",
+    "tracebacks",
     "transactions",
     "unique_keys",
     "update_own_row",

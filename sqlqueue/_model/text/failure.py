@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
-from typing import Any
+
+from .tracebacks import format_error, format_stack
 
 __all__ = [
     "CLASS_LENGTH",
@@ -176,6 +177,8 @@ def one_line(text: str) -> str:
     """
     line = next((line.strip() for line in text.splitlines() if line.strip()), "")
     line = line if len(line) <= LINE_LENGTH else f"{line[: LINE_LENGTH - 1]}…"
+    if line.isprintable():
+        return line
     return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in line)
 
 
@@ -201,9 +204,9 @@ def _message(error: BaseException) -> str:
 def _traceback(error: BaseException, with_messages: bool) -> str:
     try:
         if with_messages:
-            return _plain("".join(traceback.format_exception(error)))
+            return _plain(format_error(error, error.__traceback__))
         links = list(islice(chain(error), MAX_CHAIN_LENGTH))
-        return "\n".join(f"{_class_name(link)}:\n{''.join(traceback.format_tb(link.__traceback__))}" for link in links)
+        return "\n".join(f"{_class_name(link)}:\n{''.join(format_stack(link.__traceback__))}" for link in links)
     except BaseException as problem:
         return f"<the traceback could not be formatted: {_class_name(problem)}>"
 
@@ -260,10 +263,12 @@ def chain(error: BaseException, *, with_contexts: bool = True) -> Iterator[BaseE
         seen.add(id(link))
         yield link
         for name in names:
-            with contextlib.suppress(BaseException):  # an application's exception may override any attribute
-                found: Any = getattr(link, name, ())
-                linked = found if name == "exceptions" else (found,)
-                waiting += [other for other in linked if issubclass(type(other), BaseException)]
+            try:
+                if (found := getattr(link, name, None)) is not None:
+                    linked = found if name == "exceptions" else (found,)
+                    waiting += [other for other in linked if issubclass(type(other), BaseException)]
+            except BaseException:  # an application's exception may override any attribute
+                continue
 
 
 def is_one_of(error: BaseException, kinds: tuple[type[BaseException], ...]) -> bool:

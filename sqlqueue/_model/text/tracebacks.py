@@ -1,0 +1,63 @@
+"""
+Formats tracebacks as Python does, but each distinct stack only once.
+
+While a service is down, thousands of jobs fail at the same lines. Python would check and parse the source for each.
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Hashable
+from types import TracebackType
+from typing import Any
+
+__all__ = ["format_error", "format_stack"]
+
+MAX_STACKS = 128
+
+_stacks: dict[Hashable, list[str]] = {}
+
+
+class _FormattedStack(list[str]):
+    """
+    Takes the place of a `traceback.StackSummary`.
+    """
+
+    def format(self, **options: Any) -> list[str]:
+        return self
+
+
+def format_error(error: BaseException, trace: TracebackType | None) -> str:
+    """
+    The text of `traceback.format_exception`.
+    """
+    summary = traceback.TracebackException(type(error), error, trace, limit=0, compact=True)
+    waiting: list[tuple[Any, Any]] = [(summary, error)]
+    while waiting:
+        part, link = waiting.pop()
+        if part is not None:
+            part.stack = _FormattedStack(format_stack(trace if part is summary else link.__traceback__))
+            waiting += [(part.__cause__, link.__cause__), (part.__context__, link.__context__)]
+            if part.exceptions:
+                waiting += zip(part.exceptions, link.exceptions, strict=True)
+    return "".join(summary.format())
+
+
+def format_stack(trace: TracebackType | None) -> list[str]:
+    """
+    The lines of `traceback.format_tb`.
+    """
+    places = []
+    entry = trace
+    while entry is not None:
+        code = entry.tb_frame.f_code
+        places.append((code, code.co_filename, entry.tb_lineno, entry.tb_lasti))  # equal code may be in two files
+        entry = entry.tb_next
+    key = tuple(places)
+    lines = _stacks.get(key)
+    if lines is None:
+        if len(_stacks) >= MAX_STACKS:
+            _stacks.clear()
+        lines = traceback.format_tb(trace)
+        _stacks[key] = lines
+    return lines
