@@ -19,7 +19,7 @@ from sqlqueue._driver.edit import store_json
 from sqlqueue._driver.failed import failed_tokens
 from sqlqueue._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
 from sqlqueue._driver.states import held_ids, lock_leases, read_leases, returned_token
-from sqlqueue._features.finished.attempts import append_errors
+from sqlqueue._features.finished.attempts import NewErrors, append_errors, with_errors
 from sqlqueue._features.unique.replaced import lock_replaced
 from sqlqueue._features.waiting.admission import Admission
 from sqlqueue._features.waiting.gate import keys_of
@@ -169,7 +169,7 @@ def _end_replaced(
     """
     outcomes = {}
     endings = []
-    errors: dict[int, tuple[int, str | None, str]] = {}
+    errors: NewErrors = {}
     for job, outcome, report in staying:
         if job.id not in replacements:
             continue
@@ -193,7 +193,7 @@ def _end_leases(
     """
     released: list[ReleasedJob] = []
     returned: list[Delivery] = []
-    errors: dict[int, tuple[int, str | None, str]] = {}
+    errors: NewErrors = {}
     waits = [(job, outcome.wait) for job, outcome, _ in staying if outcome.wait is not None]
     delays = suspension_delays(connection, tables, waits) if waits else {}
     for delivery, outcome, report in staying:
@@ -208,7 +208,6 @@ def _end_leases(
         else:
             released.append(ReleasedJob(delivery.id, delay, error=outcome.failure.last_error))
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
-    append_errors(connection, tables, errors)
     learned = {}
     for job, _, report in staying:
         findings = report.findings or job.findings
@@ -219,7 +218,7 @@ def _end_leases(
         progress = {job.id: report.progress for job, outcome, report in staying if outcome.wait and report.progress}
         store_json(connection, tables, "progress", progress)
     if released:
-        release_jobs(connection, tables, released)
+        release_jobs(connection, tables, released, with_errors(connection, tables, errors))
         # This worker may be full or gone when they are due, and the others poll rarely.
         queues = {job.id: job.queue for job, _, _ in staying}
         due_soon = {queues[job.id] for job in released if job.delay < MAX_ANNOUNCED_DELAY}

@@ -7,24 +7,27 @@ There is one clock, the database's, in UTC. It has the same format as bound valu
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from sqlalchemy.dialects import mysql
 from sqlalchemy.engine import Dialect
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
-from .schema import Instant
+from .schema import INNODB, Instant
 
 if TYPE_CHECKING:
     from sqlalchemy.dialects import postgresql, sqlite
 
 __all__ = [
+    "UNICODE_TEXT",
     "JsonRows",
     "after",
     "before",
+    "in_portions",
     "json_rows",
     "microseconds",
     "now",
@@ -33,6 +36,10 @@ __all__ = [
     "render_as",
     "rows_as_json",
 ]
+
+PORTION_LENGTH = 1024 * 1024  # characters. Even if all are escaped, they fit into MariaDB's default packet of 16 MiB
+UNICODE_TEXT = sa.Text().with_variant(mysql.LONGTEXT(charset="utf8mb4", collation="utf8mb4_bin"), *INNODB)
+"""For a column of `json_rows`, which would otherwise get the default character set of the database."""
 
 
 class _ComputedInstant(Instant):
@@ -114,6 +121,22 @@ def rows_as_json(dialect: Dialect, table: sa.Table, listed: Mapping[str, Sequenc
     columns = (_as_stored(dialect, table.c[name], values) for name, values in listed.items())
     # JSON has no datetime. Every server reads its text.
     return json.dumps(list(zip(*columns, strict=True)), default=str)
+
+
+def in_portions(rows: Iterable[Sequence[Any]]) -> Iterator[dict[str, Any]]:
+    """
+    The parameters of `Database.joined_by_id` for rows with long texts, in portions that fit into a statement.
+    """
+    portions: list[list[Sequence[Any]]] = []
+    room = 0
+    for row in rows:
+        if room <= 0:
+            portions.append([])
+            room = PORTION_LENGTH
+        portions[-1].append(row)
+        room -= sum([len(cell) for cell in row if isinstance(cell, str)])
+    for portion in portions:
+        yield {"rows": json.dumps(portion, ensure_ascii=False), "ids": [row[0] for row in portion]}
 
 
 def _as_stored(dialect: Dialect, column: sa.Column[Any], values: Sequence[Any]) -> Sequence[Any]:

@@ -15,6 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, now, rows_as_json
+from sqlqueue._database.expressions import UNICODE_TEXT, in_portions
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import missing_job_columns
 from sqlqueue._model.arguments.serialization import from_json, to_json
@@ -41,34 +42,35 @@ def held_key_until_started(token: str | None) -> bool:
 
 
 def copy_to_failed(
-    connection: sa.Connection, tables: Tables, endings: Sequence[Ending], until_started: Container[int]
+    connection: sa.Connection,
+    tables: Tables,
+    endings: Sequence[Ending],
+    until_started: Container[int],
+    errors: Mapping[int, str],
 ) -> None:
     """
     Copy locked jobs into the failed table, with their errors.
 
     Args:
         until_started: the ids of the jobs that held their unique key until their start.
+        errors: new values of the column `errors`, by id.
     """
-
-    def storable(text: str | None) -> str | None:
-        return text and database_of(connection.dialect).storable(connection, text)
-
+    database = database_of(connection.dialect)
     rows = []
-    for ending in endings:
-        assert ending.failure is not None
-        rows.append(
-            {
-                "row": ending.id,
-                "attempts": ending.attempts,
-                "reason": ending.failure.reason.value,
-                "error_class": (storable(ending.failure.error_class) or "")[:CLASS_LENGTH] or None,
-                "message": storable(ending.failure.message),
-                "trace": storable(ending.failure.traceback),
-                "worker": ending.worker,
-                "suffix": HELD_KEY_UNTIL_STARTED if ending.id in until_started else None,
-            }
-        )
-    connection.execute(_to_failed(tables, missing_job_columns(connection, tables)), rows)
+    for place, ending in enumerate(endings, 1):
+        failure = ending.failure
+        assert failure is not None
+        attempts = ending.attempts if type(ending.attempts) is int else None  # on SQLite it may be damaged
+        worker = ending.worker if isinstance(ending.worker, str) else None
+        suffix = HELD_KEY_UNTIL_STARTED if ending.id in until_started else None
+        texts = (failure.error_class, failure.message, failure.traceback)
+        kind, message, trace = [text and database.storable(connection, text) for text in texts]
+        kind = kind[:CLASS_LENGTH] if kind else None
+        history = errors.get(ending.id)
+        rows.append((ending.id, place, attempts, failure.reason, worker, suffix, kind, message, trace, history))
+    statement = _to_failed(tables, database, database.plan_comment(), missing_job_columns(connection, tables))
+    for portion in in_portions(rows):
+        connection.execute(statement, portion | {"last": max(portion["ids"])})
 
 
 def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
@@ -136,25 +138,29 @@ def store_arguments(connection: sa.Connection, tables: Tables, id: int, columns:
 
 
 @built_once
-def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
+def _to_failed(tables: Tables, database: Database, plan_comment: str, without: tuple[str, ...]) -> sa.Insert:
     jobs = tables.jobs.c
     there = tables.failed.alias("there")
-    next_free = sa.select(sa.func.max(there.c.id) + 1).scalar_subquery()
-    suffixed = sa.func.coalesce(jobs.reserved_token, "") + sa.bindparam("suffix", type_=sa.String())
-    copied = [column for column in jobs if column.name in there.c and column.name not in without]
-    values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in copied}
+    types = {
+        **dict.fromkeys(("id", "place", "attempts"), sa.BigInteger()),
+        **dict.fromkeys(("reason", "worker", "suffix"), UNICODE_TEXT),
+        **dict.fromkeys(("error_class", "error_message", "traceback", "errors"), UNICODE_TEXT),
+    }
+    joined, listed = database.joined_by_id(tables.jobs, types)
+    # Not EXISTS, for which PostgreSQL may read all failed jobs.
+    is_free = sa.select(there.c.id).where(there.c.id == jobs.id).scalar_subquery().is_(None)
+    last = sa.bindparam("last", type_=sa.BigInteger())
+    highest = sa.select(sa.func.coalesce(sa.func.max(there.c.id), last)).where(there.c.id > last).scalar_subquery()
+    suffixed = sa.func.coalesce(jobs.reserved_token, "") + listed.c.suffix
+    values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in (*jobs, *listed.c) if col.name in there.c}
+    values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "errors")}
     values |= {
-        "id": sa.case((sa.exists().where(there.c.id == jobs.id), next_free), else_=jobs.id),
-        "attempts": sa.func.coalesce(sa.bindparam("attempts", type_=sa.Integer()), jobs.attempts),
-        "reason": sa.bindparam("reason", type_=sa.String()),
-        "error_class": sa.bindparam("error_class", type_=sa.String()),
-        "error_message": sa.bindparam("message", type_=sa.Text()),
-        "traceback": sa.bindparam("trace", type_=sa.Text()),
+        "id": sa.case((is_free, jobs.id), else_=highest + listed.c.place),
         "token": sa.func.coalesce(suffixed, jobs.reserved_token),
-        "worker": sa.bindparam("worker", type_=sa.String()),
         "failed_at": now(),
     }
-    source = sa.select(*(value.label(name) for name, value in values.items())).where(jobs.id == sa.bindparam("row"))
+    values = {name: value.label(name) for name, value in values.items() if name not in without}
+    source = joined.add_columns(*values.values()).prefix_with(plan_comment)
     return sa.insert(tables.failed).from_select(list(values), source)
 
 

@@ -132,18 +132,23 @@ class ReleasedJob(NamedTuple):
     """What a suspended or throttled job waits for."""
 
 
-def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[ReleasedJob]) -> None:
+def release_jobs(
+    connection: sa.Connection, tables: Tables, jobs: Sequence[ReleasedJob], errors: Mapping[int, str]
+) -> None:
     """
     End the leases of up to 500 jobs that are retried, released or suspended.
 
     Jobs with the same outcome share one statement, and thus one due time. Otherwise a claim could split their chunk.
+
+    Args:
+        errors: new values of the column `errors`, by id. Empty if the tables lack it.
     """
     database = database_of(connection.dialect)
-    alike: defaultdict[tuple[float, str | None, str | None], list[int]] = defaultdict(list)
+    alike: defaultdict[tuple[Any, ...], list[int]] = defaultdict(list)
     for job in jobs:
-        alike[job.delay, job.error, job.wait_reason].append(job.id)
+        alike[job.delay, job.error, job.wait_reason, errors.get(job.id)].append(job.id)
     single = []
-    for (delay, error, wait_reason), ids in alike.items():
+    for (delay, error, wait_reason, history), ids in alike.items():
         mark = wait_reason and wait_mark(wait_reason)
         values = {
             "delay": microseconds(delay),
@@ -152,19 +157,25 @@ def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[Relea
             "reason": mark,
             "suspended": int(mark in SUSPENSIONS),
         }
+        if errors:
+            values["history"] = history
         if len(ids) == 1:
             single.append({**values, "row": ids[0]})
         else:
-            connection.execute(_releasing(tables, database, are_several=True), {**values, "ids": ids})
+            connection.execute(
+                _releasing(tables, database, are_several=True, has_errors=bool(errors)), {**values, "ids": ids}
+            )
     if single:  # some drivers send these in one round trip
-        connection.execute(_releasing(tables, database, are_several=False), single)
+        connection.execute(_releasing(tables, database, are_several=False, has_errors=bool(errors)), single)
 
 
 @built_once
-def _releasing(tables: Tables, database: Database, are_several: bool) -> sa.Update:
+def _releasing(tables: Tables, database: Database, *, are_several: bool, has_errors: bool) -> sa.Update:
     jobs = tables.jobs.c
     unused = sa.bindparam("unused", type_=sa.Integer())
     statement = sa.update(tables.jobs).where(database.among(jobs.id) if are_several else jobs.id == sa.bindparam("row"))
+    if has_errors:
+        statement = statement.values(errors=sa.func.coalesce(sa.bindparam("history", type_=sa.Text()), jobs.errors))
     # The token stays. If the answer is lost, it proves that this delivery has released the job.
     return statement.values(
         reserved_until=None,

@@ -15,7 +15,7 @@ from sqlqueue._database import in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.failed import copy_to_failed
 from sqlqueue._driver.settle import complete, delete_jobs
-from sqlqueue._features.finished.attempts import append_errors
+from sqlqueue._features.finished.attempts import with_errors
 from sqlqueue._features.finished.recording import record_finished
 from sqlqueue._features.steps.children import record_children
 from sqlqueue._features.steps.records import delete_steps
@@ -180,8 +180,8 @@ class Transition:
         for ending in failed:
             if ending.delivery is not None and ending.failure is not None:
                 errors[ending.id] = ending.delivery.attempt, ending.worker, ending.failure.last_error
-        append_errors(self.connection, self.tables, errors)
-        copy_to_failed(self.connection, self.tables, failed, keys.until_started)
+        histories = with_errors(self.connection, self.tables, errors)
+        copy_to_failed(self.connection, self.tables, failed, keys.until_started, histories)
 
     def _read_links(self, endings: list[Ending]) -> tuple[list[Ending], dict[int, Workflow]]:
         """

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import json
+import logging
 import random
 import sys
 import threading
@@ -44,6 +45,10 @@ def with_result(number: int) -> int:
     return number
 
 
+def call_service(number: int) -> None:
+    raise ConnectionError(f"request {number} was refused")
+
+
 @contextmanager
 def pushing(url):
     """Each push has a transaction of the application to itself."""
@@ -61,17 +66,19 @@ def pushing(url):
 
 
 @contextmanager
-def working(url, handler=nothing, *, has_engine=False, push_options=lambda number: {}, prepare=lambda worker: None, **options):
+def working(
+    url, handler=nothing, *, status="done", has_engine=False, push_options=lambda number: {}, prepare=lambda worker: None, **options
+):
     """One worker drains a backlog, from the first claim to the last settlement."""
 
     def fill(count):
         with queue.begin() as session:
             queue.push_many(session, [job.options(**push_options(number)).bind(number) for number in range(count)])
         worker.now += 2  # what it remembers of the last backlog has expired
-        return partial(drain, worker.counts["done"] + count)
+        return partial(drain, worker.counts[status] + count)
 
     def drain(total):
-        worker.run_until(lambda: worker.counts["done"] == total, within=60)
+        worker.run_until(lambda: worker.counts[status] == total, within=60)
 
     engine = sa.create_engine(url)
     with Queue(engine if has_engine else url) as queue:
@@ -115,6 +122,8 @@ SCENARIOS = {
     "transactional_ordered": (SOME, partial(working, handler=write_order, push_options=lambda number: {"ordered_by": "key"})),
     "limited": (SOME, partial(working, limit=1)),
     "fair": (MANY, partial(working, push_options=lambda number: {"fair_by": f"tenant-{number % 10}"})),
+    "unique": (MANY, partial(working, push_options=lambda number: {"unique": f"key-{number}"})),
+    "failing": (MANY, partial(working, handler=call_service, status="failed", retry_on=())),
 }
 
 
@@ -168,6 +177,7 @@ def measure_fleets(url):
 
 
 if __name__ == "__main__":
+    logging.getLogger("sqlqueue.jobs").addHandler(logging.NullHandler())
     gc.disable()  # finalizers are calls
     with ExitStack() as stack:
         # Pools ping and shrink by the clock, and plans expire. A worker's name is stored in its jobs, so its length changes their size.

@@ -72,3 +72,11 @@ def test_it_holds_its_unique_key_again(queue: Queue, observer: Engine) -> None:
     keys = tables_of(queue).keys
     with observer.connect() as connection:
         assert connection.scalar(sa.select(sa.func.count()).select_from(keys)) == 0
+
+
+def test_a_new_id_is_not_that_of_another_job_in_the_group(queue: Queue, observer: Engine, old: list[int]) -> None:
+    ids = [*old, old[-1] + 1, old[-1] + 3]
+    put_again(observer, queue, ids, attempts=5)
+    assert queue.claim(limit=10) == []
+    found = {row["id"]: row["name"] for row in failures(observer, queue)}
+    assert sorted(found) == [*ids, ids[-1] + 1, ids[-1] + 2, ids[-1] + 3]

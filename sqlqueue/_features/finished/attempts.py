@@ -5,7 +5,6 @@ The errors of a job's failed attempts. They are a JSON list in its row, and move
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -16,12 +15,15 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._database.versions import has_v2
 from sqlqueue._driver.edit import store_json
 
-__all__ = ["WORKER_LOST", "AttemptError", "append_errors", "read_errors"]
+__all__ = ["WORKER_LOST", "AttemptError", "NewErrors", "append_errors", "read_errors", "with_errors"]
 
 FIRST_KEPT = 5
 LAST_KEPT = 15
 MAX_ERROR_LENGTH = 1000
 WORKER_LOST = "the worker died or lost its lease"
+
+NewErrors = dict[int, tuple[int, str | None, str]]
+"""By job id: an attempt, its worker and its error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +54,20 @@ def read_errors(text: str | None) -> tuple[AttemptError, ...]:
         return ()
 
 
-def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int, tuple[int, str | None, str]]) -> None:
+def append_errors(connection: sa.Connection, tables: Tables, errors: NewErrors) -> None:
     """
-    Add an attempt, its worker and its error to each of these jobs, which this transaction has locked.
+    Add an error to each of these jobs, which this transaction has locked.
+    """
+    if errors:
+        store_json(connection, tables, "errors", with_errors(connection, tables, errors))
+
+
+def with_errors(connection: sa.Connection, tables: Tables, errors: NewErrors) -> dict[int, str]:
+    """
+    The values that `append_errors` would store, for a caller that writes the rows anyway.
     """
     if not errors or not has_v2(connection, tables):
-        return
+        return {}
     changes = {}
     for row in read_by_keys(connection, _reading(tables, database_of(connection.dialect)), errors):
         attempt, worker, error = errors[row.id]
@@ -73,7 +83,7 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
             for err in kept
         ]
         changes[row.id] = json.dumps(entries, separators=(",", ":"))
-    store_json(connection, tables, "errors", changes)
+    return changes
 
 
 @built_once

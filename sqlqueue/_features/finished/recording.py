@@ -4,7 +4,6 @@ Writes the record of a finished job, in the transaction that ends it.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any
@@ -12,6 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import Database, after, database_of, microseconds
+from sqlqueue._database.expressions import in_portions
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
 from sqlqueue._driver.states import leased_by
@@ -29,7 +29,6 @@ from sqlqueue.errors import ArgumentError, SqlQueueError
 __all__ = ["encode_result", "record_finished", "redacted"]
 
 MAX_RESULT_BYTES = 1024 * 1024
-MAX_STATEMENT_BYTES = 1024 * 1024
 
 
 def encode_result(signature: Signature, value: object) -> tuple[str | None, str | None]:
@@ -72,12 +71,13 @@ def record_finished(
             return
         payloads = _redacted_payloads(connection, tables, registry, group)
         missing = missing_job_columns(connection, tables)
-        for rows in _portions(group, payloads):
-            values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
-            database = database_of(connection.dialect)
-            where: dict[str, Any] = {"ctid": ctid} if ctid else {"ids": [row[0] for row in rows]}
-            statement = _recording(tables, database, database.plan_comment(), bool(ctid), missing)
-            connection.execute(statement, values | where)
+        database = database_of(connection.dialect)
+        statement = _recording(tables, database, database.plan_comment(), bool(ctid), missing)
+        values = {"state": status.value, "keep": microseconds(seconds)} | ({"ctid": ctid} if ctid else {})
+        for portion in in_portions(_rows(group, payloads)):
+            if ctid:
+                del portion["ids"]
+            connection.execute(statement, values | portion)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -120,9 +120,7 @@ def _redacted_payloads(
     return payloads
 
 
-def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[list[tuple[Any, ...]]]:
-    rows: list[tuple[Any, ...]] = []
-    size = 0
+def _rows(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[tuple[Any, ...]]:
     for job in group:
         delivery = job.delivery
         report = job.report
@@ -134,14 +132,7 @@ def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[lis
         is_done = job.status is Status.DONE
         result = report.result if is_done else None
         problem = report.result_error if is_done else None
-        rows.append((job.id, started, ended, attempts, payload, result, problem, report.progress))
-        size += len(payload or "") + len(result or "")
-        if size > MAX_STATEMENT_BYTES:
-            yield rows
-            rows = []
-            size = 0
-    if rows:
-        yield rows
+        yield job.id, started, ended, attempts, payload, result, problem, report.progress
 
 
 @built_once
