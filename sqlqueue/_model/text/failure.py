@@ -43,6 +43,7 @@ LOGGED_CAUSES = 4
 NOT_RECORDED = "the message is not recorded, as the job has a Sensitive argument"
 
 STORED_MODULES = {
+    "sqlqueue._features.steps.signals": "sqlqueue._steps.signals",
     "sqlqueue._model.arguments.annotations": "sqlqueue._arguments.annotations",
     "sqlqueue._model.arguments.encryption": "sqlqueue._arguments.encryption",
     "sqlqueue._model.arguments.json_codecs": "sqlqueue._arguments.json_codecs",
