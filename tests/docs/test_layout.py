@@ -6,11 +6,13 @@ from __future__ import annotations
 
 import ast
 import re
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.support.private_names import modules, private_names_of_others
+from tests.support.stepped import SteppedWorker
 
 ROOT = Path(__file__).parents[2]
 TEST_FOLDERS = {path.name for path in (ROOT / "tests").iterdir() if path.is_dir()}
@@ -52,12 +54,28 @@ def test_the_table_of_transitions_names_functions_that_exist():
         assert f"\ndef {function}(" in (driver / f"{module}.py").read_text()
 
 
-def test_the_tour_of_one_job_names_at_most_ten_files_and_their_functions():
+@pytest.mark.parametrize(("jobs", "choice"), [(1, 0), (3, -1)], ids=["a lone job", "a group"])
+def test_jobs_pass_the_ten_stops_of_the_tour_in_their_order(queue, jobs, choice):
     tour = (ROOT / "docs/contributing/architecture.md").read_text().split("## A tour of one job")[1].split("\n## ")[0]
-    stops = re.findall(r"\| `([\w/]+\.py)` \| `(?:\w+\.)?(\w+)` \|", tour)
-    assert 0 < len(stops) <= 10
-    for file, function in stops:
-        assert f"def {function}(" in (ROOT / "sqlqueue" / file).read_text()
+    rows = re.findall(r"\| `([\w/]+\.py)` \| `([^|]+)` \|", tour)
+    stops = [(file, functions.split("` or `")[choice]) for file, functions in rows]
+    assert len(stops) == 10
+
+    def follow(frame, event, argument):
+        if event == "call" and stops and frame.f_code.co_qualname == stops[0][1] and frame.f_code.co_filename.endswith(stops[0][0]):
+            del stops[0]
+
+    job = queue.job(name="job")(lambda: None)
+    sys.setprofile(follow)
+    try:
+        with queue.begin() as session:
+            for _ in range(jobs):
+                job.push(session)
+        with SteppedWorker(queue) as worker:
+            worker.run_until(lambda: worker.counts["done"] == jobs)
+    finally:
+        sys.setprofile(None)
+    assert stops == []
 
 
 @pytest.mark.integration
