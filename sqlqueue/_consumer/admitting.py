@@ -66,7 +66,7 @@ def admit(
     if admitted.parked and not admitted.deliveries:
         admitted.parked_unread = admission.park_backlog()
     if request.starting:
-        _free_keys_at_start(transition, candidates, admitted.deliveries)
+        _free_keys_at_start(transition, admitted.deliveries)
     return admitted
 
 
@@ -124,12 +124,10 @@ def _choose(
     return admitted
 
 
-def _free_keys_at_start(
-    transition: Transition, candidates: Sequence[Candidate], deliveries: Sequence[Delivery]
-) -> None:
-    starting = {job.id: job for job in deliveries if job.until_started}
-    keyed = [(job.id, str(job.row.unique_key)) for job in candidates if job.id in starting]
+def _free_keys_at_start(transition: Transition, deliveries: Sequence[Delivery]) -> None:
+    starting = [job for job in deliveries if job.until_started]
+    keyed = [(job.id, str(job.unique_key)) for job in starting]
     free_keys_at_start(transition.connection, transition.tables, keyed, starting=True)
-    for delivery in starting.values():
-        delivery.unique = False
-        delivery.until_started = False
+    for job in starting:
+        job.unique = False
+        job.until_started = False

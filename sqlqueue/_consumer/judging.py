@@ -137,6 +137,7 @@ def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) 
 
 
 def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
+    delivery.unique_key = row.unique_key
     delivery.unique = row.unique_key is not None
     delivery.ordered_by = row.ordered_by
     delivery.batch = row.batch_id

@@ -37,7 +37,7 @@ __all__ = [
     "rows_as_json",
 ]
 
-PORTION_LENGTH = 1024 * 1024  # characters. Even if all are escaped, they fit into MariaDB's default packet of 16 MiB
+PORTION_LENGTH = 256 * 1024  # characters. Even if all are escaped, they fit into a `max_allowed_packet` of 4 MiB
 UNICODE_TEXT = sa.Text().with_variant(mysql.LONGTEXT(charset="utf8mb4", collation="utf8mb4_bin"), *INNODB)
 """For a column of `json_rows`, which would otherwise get the default character set of the database."""
 

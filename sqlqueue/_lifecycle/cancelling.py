@@ -52,7 +52,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
         row.id,
         row.name,
         Status.SKIPPED if failure is None else Status.FAILED,
-        has_key=row.unique_key is not None,
+        unique_key=row.unique_key,
         batch=row.batch_id,
         failure=failure,
         worker=worker,

@@ -60,7 +60,7 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
                 return False
             row = connection.execute(database.lock_by_key(waiting, tables.jobs, wait=True), {"ids": [seen.id]}).first()
             if row is not None and wanted in (row.id, row.unique_key):
-                _Deletion(connection, tables, registry, row.unique_key).remove([ending_of(row, row.priority)])
+                _Deletion(connection, tables, registry).remove([ending_of(row, row.priority)])
                 return True
     return False
 
@@ -70,18 +70,14 @@ class _Deletion(Transition):
     A transition whose `finish` is never called, so that it locks no turn and no limit.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry, key: str | None) -> None:
-        super().__init__(connection, tables, registry)
-        self._key = key
-
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         # Delete the key even under `unique_for`. Otherwise the next push would be dropped as the duplicate of a job
         # that never runs.
         keys = self.tables.keys.c
         for ending in endings:
-            self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == ending.id))
-        if self._key is not None:
-            note_locked(self.connection, [self._key])
+            key = str(ending.unique_key)
+            self.connection.execute(sa.delete(self.tables.keys).where(keys.key == key, keys.job_id == ending.id))
+            note_locked(self.connection, [key])
         return FreedKeys()
 
     def _record_children(self, endings: Sequence[Ending]) -> None:

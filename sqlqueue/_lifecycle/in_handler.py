@@ -70,6 +70,7 @@ class _InHandler(Transition):
     """The jobs whose unique keys have gone to others."""
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
+        # The read is fenced, so a stale run does not lock a key that the job's new holder needs.
         keys = {job.id: read_unique_key(self.connection, self.tables, job, self.ctid) for job in _deliveries(endings)}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
             if not free_key_waiting(self.connection, self.tables, key, id):

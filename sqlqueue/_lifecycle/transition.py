@@ -117,7 +117,7 @@ class Transition:
         """
         staying: set[int] = set()
         for group in in_groups(endings):
-            keys = self._free_keys([ending for ending in group if ending.has_key])
+            keys = self._free_keys([ending for ending in group if ending.unique_key is not None])
             if not ignore_locked_keys:
                 staying |= keys.locked
             leaving, links = self._read_links([ending for ending in group if ending.id not in staying])
@@ -218,7 +218,7 @@ class Transition:
         """
         `deleting.py` and `in_handler.py` override this.
         """
-        return free_keys(self.connection, self.tables, [ending.id for ending in endings])
+        return free_keys(self.connection, self.tables, {ending.id: str(ending.unique_key) for ending in endings})
 
     def _record_children(self, endings: Sequence[Ending]) -> None:
         """

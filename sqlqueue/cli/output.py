@@ -64,7 +64,8 @@ def printable(text: str, *, keep_newlines: bool = False) -> str:
     """
     Escape the characters that could move the cursor, change colours or reorder text.
     """
-    if text.isprintable():
+    checked = text.replace("\n", "") if keep_newlines else text
+    if checked.isprintable():
         return text
     kept = "\n\t" if keep_newlines else ""
     return "".join(

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Delivery, Queue, Reason
+from sqlqueue import Delivery, Fail, Queue, Reason
 from tests.support.clocks import ManualClock
 from tests.support.internals import (
     DONE,
@@ -28,6 +28,7 @@ from tests.support.internals import (
 )
 from tests.support.rows import put, put_key, statements_of
 from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, failures
 
 MINUTE = 60.0
 
@@ -65,11 +66,11 @@ def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: Ser
 
 OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], int]]] = {
     "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_two_tables else 2),
-    # Keys: which, locked, which of them are somebody else's, freed.
-    "done, with a key": (lambda: DONE, True, lambda kind: 5),
-    # Errors: the earlier ones, the new one. PostgreSQL also tells idle workers of the new due time.
-    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 2 + kind.writes_two_tables),
-    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 2),
+    # The jobs and their keys are each locked and deleted.
+    "done, with a key": (lambda: DONE, True, lambda kind: 4),
+    # One statement reads the earlier errors. PostgreSQL also tells idle workers of the new due time.
+    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 1 + kind.writes_two_tables),
+    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 1),
 }
 
 
@@ -100,3 +101,38 @@ def test_an_idle_minute(queue: Queue, kind: ServerKind) -> None:
         second = len(sent) - first
     assert second < (1 if kind.writes_two_tables or not kind.locks_rows else 4) * MINUTE
     assert first < 2 * second
+
+
+def test_the_end_of_a_lone_ordered_job_causes_no_claim(queue: Queue) -> None:
+    job = queue.job(name="job")(lambda: None)
+    with queue.begin() as session:
+        job.options(ordered_by="key").push(session)
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: worker.counts["done"])
+        assert not worker.services.claimer.wakeup.is_set
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("options", [{}, {"unique": "key"}, {"ordered_by": "key"}], ids=str)
+def test_a_notified_worker_needs_one_lease_for_a_job(queue: Queue, engine: Engine, options) -> None:
+    job = queue.job(name="job")(lambda: None)
+    with SteppedWorker(queue, listens=True) as worker:
+        worker.advance(2)
+        with engine.begin() as connection:
+            job.options(**options).push(connection)
+        with statements_of(own_database(queue).engine) as sent:
+            worker.hear(PATIENCE)
+            worker.run_until(lambda: worker.counts["done"])
+    assert sum("WITH due" in statement for statement, _ in sent) == 1
+
+
+def test_a_group_of_failures_larger_than_a_packet_is_written_whole(queue: Queue, observer: Engine) -> None:
+    @queue.job(name="job")
+    def job(**arguments) -> None:
+        raise Fail("\x01" * 30_000)
+
+    put(observer, queue, 50, name="job")
+    with SteppedWorker(queue, concurrency=50) as worker, statements_of(own_database(queue).engine) as sent:
+        worker.run_until(lambda: worker.counts["failed"] == 50)
+    assert sum(statement.startswith("INSERT INTO sqlqueue_failed_jobs") for statement, _ in sent) == 13  # four in each
+    assert [row["error_message"] for row in failures(observer, queue)] == ["\x01" * 30_000] * 50

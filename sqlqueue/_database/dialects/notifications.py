@@ -4,7 +4,8 @@ How a push on PostgreSQL wakes workers of other processes: NOTIFY and LISTEN.
 To notify costs a transaction a quarter of its speed. So a push does it only while a worker is marked as asleep.
 
 All listening workers get each notification. Its text is `queue priority worker`, and only that worker claims at once.
-The priority is `*` if it is not known. A notification of a queue alone is for the worker whose turn it is to poll.
+The priority is `*` if it is not known, or if the job has a key, so that a single statement could not claim it.
+A notification of a queue alone is for the worker whose turn it is to poll.
 Releases before 0.6 send `queue priority` or `queue`, and take any other text that begins with a queue for a wakeup.
 """
 
@@ -50,7 +51,9 @@ def wake_row_of(tables: Tables) -> sa.ColumnElement[Any]:
     For RETURNING of an INSERT or UPDATE of a job: notifies `channel` at the commit, if a worker sleeps that watches the
     job's queue. It names one of those, unless the job is delayed.
     """
-    named = _words(_QUEUE, sa.column("priority"), _chosen(tables, sa.column("id", sa.BigInteger())))
+    has_key = sa.func.coalesce(sa.column("unique_key"), sa.column("ordered_by")).is_not(None)
+    priority = sa.case((has_key, _UNKNOWN), else_=sa.cast(sa.column("priority"), sa.Text()))
+    named = _words(_QUEUE, priority, _chosen(tables, sa.column("id", sa.BigInteger())))
     text = sa.case((sa.column("available_at") > now(), _QUEUE), else_=named)
     return sa.case((_has_sleeper(tables), _notification(text))).label("woken")
 

@@ -4,7 +4,7 @@ Freeing unique keys: when their job starts or ends, and when they expire.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
@@ -52,16 +52,16 @@ class FreedKeys(NamedTuple):
     """Their keys have gone to other jobs."""
 
 
-def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> FreedKeys:
+def free_keys(connection: sa.Connection, tables: Tables, names: Mapping[int, str]) -> FreedKeys:
     """
     Free the keys of jobs that leave the table.
+
+    Args:
+        names: the stored key of each job, by id.
     """
-    if not ids:
-        return FreedKeys()
-    database = database_of(connection.dialect)
-    names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database), {"ids": ids})}
     if not names:
         return FreedKeys()
+    database = database_of(connection.dialect)
     held = connection.execute(_locking_keys(tables, database), {"ids": sorted(set(names.values()))}).all()
     missing = sorted(set(names.values()) - {row.key for row in held})
     # A missing key is gone, or locked elsewhere. A read without locks finds out which.

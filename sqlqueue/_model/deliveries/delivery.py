@@ -134,6 +134,8 @@ class Delivery:
     """Its handler's transaction has found that its unique key has gone to another job."""
     was_decrypted: bool = field(default=False, repr=False, compare=False)
     """`queue.claim` has replaced its encrypted payload with the plain one."""
+    unique_key: str | None = field(default=None, repr=False, compare=False)
+    """Its stored unique key at the time of the claim. A leased job can free its key, but never gets another."""
 
     @property
     def ctid(self) -> str | None:

@@ -25,7 +25,7 @@ class Ending(NamedTuple):
     id: int
     name: str
     status: Status
-    has_key: bool
+    unique_key: str | None
     batch: int | None
     is_chained: bool = False
     delivery: Delivery | None = None
@@ -52,7 +52,7 @@ class Ending(NamedTuple):
             id=job.id,
             name=job.name,
             status=outcome.status,
-            has_key=job.unique,
+            unique_key=job.unique_key if job.unique else None,
             batch=job.batch,
             is_chained=job.is_chained,
             delivery=job,

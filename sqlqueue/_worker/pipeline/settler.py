@@ -265,17 +265,19 @@ class Settler:
         self._batches |= results.batches
         freeing = len([job for job, _, _ in settlements if job.ordered_by is not None or job.limits or job.is_chained])
         successors = len([job for job in results.successors if job.lead in (None, job.id)])
+        may_have_next = results.has_woken
         has_failures = False
         has_immediate_retry = False
         all_had_steps = len(settlements) > 1
         for job, outcome, _ in settlements:
             all_had_steps = all_had_steps and job.has_steps and outcome.status is Status.DONE
+            may_have_next |= job.is_chained
             has_failures |= outcome.status is Status.FAILED
             has_immediate_retry |= outcome.rewrite is not None and not outcome.delay
             if outcome.lacked_connection:
                 self._outages.lacks_connections = True
-        self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
-        self._has_freed_jobs |= bool(results.replaced)
+        self._has_freed_jobs |= may_have_next and (freeing > successors or has_failures)
+        self._has_freed_jobs |= results.has_released or bool(results.replaced)
         is_urgent = has_keys or freeing > 0 or has_immediate_retry
         has_members = bool(results.batches) or self._settled.has_members
         self._settled = Settled(

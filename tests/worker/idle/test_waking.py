@@ -516,10 +516,10 @@ def test_a_push_announces_itself_to_a_sleeper_of_its_queue(
 ) -> None:
     queue = runs.queue
     write_down(observer, queue, ",mail,default,", name="w1")
-    from_elsewhere(engine, queue)
-    assert told() == ["default 0 w1"]
-    from_elsewhere(engine, queue, unique="one", priority=7)
+    from_elsewhere(engine, queue, priority=7)
     assert told() == ["default 7 w1"]
+    from_elsewhere(engine, queue, unique="one", priority=7)
+    assert told() == ["default * w1"]  # a single statement could not claim it
     from_elsewhere(engine, queue, unique="one")
     assert told() == [], "nothing was pushed"
     from_elsewhere(engine, queue, "mail", delay=60)
