@@ -53,6 +53,7 @@ STORED_MODULES = {
     "sqlqueue._model.jobs.tasks": "sqlqueue._jobs.tasks",
     "sqlqueue._model.runs.halting": "sqlqueue._runs.halting",
     "sqlqueue._model.text.failure": "sqlqueue._jobs.failure",
+    "sqlqueue.install._errors": "sqlqueue.install",
 }
 """Our exceptions and enums are stored under the names that their modules had in earlier releases."""
 
