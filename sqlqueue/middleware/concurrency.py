@@ -40,7 +40,6 @@ class ConcurrencyLimit(SharedState):
     def __init__(self, limit: int, key: AnyKey | None) -> None:
         self._limit = limit
         self._key = key
-        self._prefix = self.kind.prefix  # `KeyKind.matches` would cost each job a call
 
     def limit_of(self, context: JobContext) -> Limit:
         key = key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH)
@@ -52,7 +51,8 @@ class ConcurrencyLimit(SharedState):
         Take a slot, unless the claim has taken it already, which is the usual case. The settlement frees it.
         """
         delivery = job.delivery
-        held = {limit.key for limit in delivery.limits if limit.key.startswith(self._prefix)}
+        # `KeyKind.matches` would cost each job a call.
+        held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
         limit = None if held and self.of_job else self.limit_of(context)
         if limit is not None and limit.key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key

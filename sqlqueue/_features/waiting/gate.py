@@ -25,10 +25,8 @@ Key: TypeAlias = tuple[str, Any]
 
 
 def keys_of(delivery: Delivery) -> list[Key]:
-    keys: list[Key] = [] if delivery.ordered_by is None else [(TURN, delivery.ordered_by)]
-    for limit in delivery.limits:
-        keys.append((LIMIT, limit.key))
-    return keys
+    turns: list[Key] = [] if delivery.ordered_by is None else [(TURN, delivery.ordered_by)]
+    return turns + [(LIMIT, limit.key) for limit in delivery.limits]
 
 
 def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
