@@ -17,6 +17,7 @@ CONTESTANTS = "sqlqueue async 'driver, groups' 'Core, groups of 100' 'pgqueuer, 
 # By the name of their markers on the page.
 COMMANDS = {
     "figures": f"benchmarks --wakes 100 --mixed 600 --writing 2000 --silence 20 --contestant {CONTESTANTS}",
+    "shapes": "benchmarks.shapes",
     "fleet": "benchmarks.fleet",
     "waiting": "benchmarks.waiting plain limit1-long limit10 tenant retry --cap 10",
     "rates": "benchmarks.rates",

@@ -13,6 +13,8 @@ import pytest
 
 from benchmarks import page, publish, sections
 from benchmarks.rounds import KINDS
+from benchmarks.shapes.__main__ import Contestant, measure_drain, measure_first_push, read_arguments
+from benchmarks.shapes.drain import SHAPES
 from benchmarks.sustained.report import median_of
 
 
@@ -101,3 +103,24 @@ def test_every_kind_of_job_is_drained(tmp_path):
     subprocess.run([sys.executable, "-c", code, *options.split()], cwd=publish.ROOT, check=True)
     (result,) = tmp_path.glob("*.json")
     assert {figure["workload"] for figure in json.loads(result.read_text())["sqlite"]["figures"]} > {kind.title for kind in KINDS}
+
+
+@pytest.mark.parametrize(("arguments", "words"), [("--publish --against HEAD", "cannot be published"), ("round", "unknown shape")])
+def test_the_shapes_refuse_an_unfit_run(monkeypatch, capsys, arguments, words):
+    monkeypatch.setattr(sys, "argv", ["shapes", *arguments.split()])
+    with pytest.raises(SystemExit):
+        read_arguments()
+    assert words in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("name", SHAPES)
+def test_the_drain_of_a_shape_ends_when_its_outcomes_are_written(queue, database, name):
+    found = sections.Medians()
+    measure_drain(found, Contestant("ours"), database.url, name, 30)
+    assert ["is down" in job.last_error for job in queue.find()] == [True] * 30 * (name == "retrying")
+    assert len(queue.failed.list()) == 30 * (name == "failing")
+    if name == "plain":
+        measure_first_push(found, Contestant("ours"), database.url)
+        assert "modules of the queue" in found.as_markdown()
