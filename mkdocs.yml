@@ -116,4 +116,5 @@ nav:
   - Contributors:
       - contributing/architecture.md
       - contributing/claims.md
+      - contributing/introspection.md
       - contributing/stored-values.md

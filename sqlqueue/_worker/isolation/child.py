@@ -5,7 +5,6 @@ The main function of a child process: load the application, then run one job at 
 from __future__ import annotations
 
 import contextlib
-import traceback
 from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
@@ -44,8 +43,8 @@ def serve(
         channel.send(Loaded(str(error), is_permanent=True))
         return
     except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
-        channel.send(Loaded(f"{words_of(error)} ({place.filename}:{place.lineno})"))
+        place = pack(error).frames[0]
+        channel.send(Loaded(f"{words_of(error)} ({place.file}:{place.line})"))
         return
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
