@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextvars import copy_context
@@ -15,6 +14,7 @@ from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._execution.async_handlers.lifespan import LifespanFactory
 from sqlqueue._model.logs import log, logged_shard
 from sqlqueue._model.telemetry.tracing import untraced
+from sqlqueue._model.threads import start_thread
 from sqlqueue.errors import UnusableDatabase
 
 from .policy.shutdown import GRACE, check_interval
@@ -69,7 +69,7 @@ class AllShards:
         with self._main.owning_process(self._settings.watchdog):
             for name in self._workers:
                 title = f"sqlqueue-shard-{name}"
-                threading.Thread(target=self._serve, args=(name, Supervisor.run), name=title, daemon=True).start()
+                start_thread(title, self._serve, name, Supervisor.run)
             while len(self._results) < len(self._workers):
                 self._main.sleep(check_interval(self._settings.lease))
             self._loop.close(GRACE)

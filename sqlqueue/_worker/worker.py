@@ -28,6 +28,7 @@ from sqlqueue._model.jobs.options import check_integer
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.logs import log, logged_shard
 from sqlqueue._model.telemetry.tracing import flush_before_exit, untraced
+from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError, RegistrationError
 
@@ -250,7 +251,7 @@ class Worker:
                 else:
                     run.checked.set_exception(error)
 
-        threading.Thread(target=work, name="sqlqueue-worker", daemon=True).start()
+        start_thread("sqlqueue-worker", work)
         return run
 
     def stop(self, timeout: float | None = None) -> None:

@@ -18,6 +18,7 @@ from celery.exceptions import SoftTimeLimitExceeded
 from sqlqueue._execution.time_limits.gevent_timeouts import GreenletWatch, threads_are_greenlets
 from sqlqueue._execution.time_limits.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
 from sqlqueue._model.jobs.tasks import Interrupted
+from sqlqueue._model.threads import start_thread
 from sqlqueue._tasks.runs import TaskRun
 
 __all__ = ["Interruptions", "holding_soft_limit"]
@@ -62,10 +63,7 @@ class Interruptions:
                 watch.interrupt()
                 time.sleep(BUSY_PAUSE)
 
-        def start_interrupting() -> None:
-            threading.Thread(target=interrupt, name="sqlqueue-terminate", daemon=True).start()
-
-        run.run.held.interrupt = start_interrupting
+        run.run.held.interrupt = partial(start_thread, "sqlqueue-terminate", interrupt)
         try:
             return watch.run(call)
         finally:

@@ -9,12 +9,12 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
-import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.policy.shutdown import GRACE
 
 __all__ = ["end_with_main_process"]
@@ -30,7 +30,7 @@ def end_with_main_process(hand_back: Callable[[], object], *, ends_forks: bool) 
     Args:
         ends_forks: also end the fork processes, which run none of our code. This works on Linux only.
     """
-    threading.Thread(target=_watch, args=(hand_back, ends_forks), name="sqlqueue-parent", daemon=True).start()
+    start_thread("sqlqueue-parent", _watch, hand_back, ends_forks)
 
 
 def _watch(hand_back: Callable[[], object], ends_forks: bool) -> None:
@@ -45,9 +45,7 @@ def _watch(hand_back: Callable[[], object], ends_forks: bool) -> None:
             if _start_time(pid) == started:  # otherwise the id was reused
                 os.kill(pid, signal.SIGTERM)
     # In a further thread, because it logs and so may block.
-    handing_back = threading.Thread(target=hand_back, name="sqlqueue-exit", daemon=True)
-    handing_back.start()
-    handing_back.join(GRACE)
+    start_thread("sqlqueue-exit", hand_back).join(GRACE)
     os._exit(1)
 
 

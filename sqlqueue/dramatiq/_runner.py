@@ -15,6 +15,7 @@ from contextlib import ExitStack
 import dramatiq
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import flush_before_exit
+from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.settings import Hosting
 from sqlqueue.cli.forks import METRICS_VARIABLE
@@ -74,7 +75,7 @@ class Runner:
     def start(self) -> None:
         if unknown := self._chosen - self._queues():
             log.warning("these queues are not watched until they are declared: %s", ", ".join(sorted(unknown)))
-        threading.Thread(target=self._run, name="sqlqueue-dramatiq", daemon=True).start()
+        start_thread("sqlqueue-dramatiq", self._run)
 
     def is_alive(self) -> bool:
         return not self._ended.is_set()

@@ -27,6 +27,7 @@ from sqlqueue._database.patches.pools import outside_the_pool
 from sqlqueue._database.sockets import bytes_moved, retransmissions, shut_down
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import untraced
+from sqlqueue._model.threads import start_thread
 
 from .instrumentation import uninstrumented
 
@@ -271,9 +272,8 @@ class SilenceWatch:
 
 
 def _start_thread(name: str, work: Callable[..., None], *arguments: object) -> threading.Thread:
-    thread = threading.Thread(target=untraced()(work), args=arguments, name=f"sqlqueue-{name}", daemon=True)
-    contextvars.Context().run(thread.start)  # it must not inherit the context of the job that needs it first
-    return thread
+    # It must not inherit the context of the job that needs it first.
+    return contextvars.Context().run(start_thread, f"sqlqueue-{name}", untraced()(work), *arguments)
 
 
 _all: weakref.WeakSet[SilenceWatch] = weakref.WeakSet()

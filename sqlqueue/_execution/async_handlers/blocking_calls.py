@@ -8,9 +8,10 @@ import asyncio
 import contextlib
 import contextvars
 import queue as stdlib_queue
-import threading
 from collections.abc import Callable
 from typing import TypeVar
+
+from sqlqueue._model.threads import start_thread
 
 __all__ = ["BlockingCalls"]
 
@@ -61,7 +62,7 @@ class BlockingCalls:
         try:
             if self._threads < min(self._under_way, self._max_threads):
                 self._threads += 1
-                threading.Thread(target=self.serve, name="sqlqueue-blocking-calls", daemon=True).start()
+                start_thread("sqlqueue-blocking-calls", self.serve)
             self._calls.put(work)
             while not ended.done():
                 try:

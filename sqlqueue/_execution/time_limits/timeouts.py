@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._model.text.wording import duration_text
+from sqlqueue._model.threads import start_thread
 from sqlqueue.errors import JobTimeout
 
 from .fragile_code import is_fragile
@@ -342,10 +343,8 @@ class Timeouts:
     def _start(self) -> None:
         with self._guard:
             if self._thread is None:
-                thread = threading.Thread(target=self._work, name="sqlqueue-timeouts", daemon=True)
                 # The thread must not inherit the context of the job that needs it first.
-                contextvars.Context().run(thread.start)
-                self._thread = thread
+                self._thread = contextvars.Context().run(start_thread, "sqlqueue-timeouts", self._work)
 
     @untraced()
     def _work(self) -> None:

@@ -7,7 +7,6 @@ Its SDK is set up once for the process, so this is not a part of a queue.
 from __future__ import annotations
 
 import sys
-import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
@@ -18,6 +17,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue._model.logs import fields_of
 from sqlqueue._model.text.failure import shortened
+from sqlqueue._model.threads import start_thread
 
 __all__ = [
     "FLUSH_SECONDS",
@@ -167,9 +167,7 @@ def flush_sentry() -> None:
 def flush_opentelemetry() -> None:
     with suppress(RuntimeError):  # no thread can be started
         # An exporter whose collector is down may ignore its timeout.
-        flushing = threading.Thread(target=_flush_providers, name="sqlqueue-flush", daemon=True)
-        flushing.start()
-        flushing.join(FLUSH_SECONDS)
+        start_thread("sqlqueue-flush", _flush_providers).join(FLUSH_SECONDS)
 
 
 def _flush_providers() -> None:

@@ -15,6 +15,7 @@ from sqlqueue._execution.time_limits.timeouts import Timeouts, Watch
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.runs.handler_run import HandlerRun, Host, Store
 from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.child_process import die_with_subprocesses
 
@@ -47,7 +48,7 @@ class WorkerLink(Host):
         self._next_progress = 0.0
         self._progress_interval = 0.0
         self._is_busy = threading.Event()
-        threading.Thread(target=self._sync, name="sqlqueue-sync", daemon=True).start()
+        start_thread("sqlqueue-sync", self._sync)
 
     def next_run(self, while_idle: Callable[[], object]) -> HandlerRun:
         """

@@ -14,7 +14,6 @@ import os
 import signal
 import socket
 import sys
-import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -22,6 +21,7 @@ from pathlib import Path
 
 from sqlalchemy import Engine, QueuePool
 
+from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.child_process import kill_on_hangup, open_lifeline
@@ -70,7 +70,7 @@ class Template:
             self._note_death()
 
         self._on_death = on_death
-        threading.Thread(target=wait, name="sqlqueue-template", daemon=True).start()
+        start_thread("sqlqueue-template", wait)
 
     def fork(self, files: Sequence[int]) -> ForkedProcess:
         """

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import flush_before_exit
+from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.policy.shutdown import GRACE
 
 __all__ = ["exiting_in_time"]
@@ -33,7 +34,7 @@ def exiting_in_time() -> Iterator[None]:
     finally:
         # In a thread, so that Python can shut down as usual: only then do the idle threads of an executor end.
         if _lingering():
-            threading.Thread(target=_exit_later, args=(code,), name="sqlqueue-exit", daemon=True).start()
+            start_thread("sqlqueue-exit", _exit_later, code)
 
 
 def _lingering() -> list[str]:

@@ -17,6 +17,7 @@ from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker import state
 
 from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.threads import start_thread
 from sqlqueue.cli.hosted import HostedWorker
 
 __all__ = ["MainLoop", "apply_timer_entry", "raise_if_shut_down"]
@@ -46,7 +47,7 @@ class MainLoop:
         Serve calls until the worker, which has been started, has ended.
         """
         self._pass_on_flags()
-        threading.Thread(target=self._watch_flags, name="sqlqueue-celery", daemon=True).start()
+        start_thread("sqlqueue-celery", self._watch_flags)
         try:
             self._serve_calls()
         except BaseException:  # a signal handler has raised
