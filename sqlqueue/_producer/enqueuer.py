@@ -67,12 +67,9 @@ class Enqueuer:
     """
 
     def __init__(self, database: QueueDatabase, is_faked: Callable[[], bool]) -> None:
-        self._current_session: CurrentSession | None = None
+        self.current_session: CurrentSession | None = None
         self._database = database
         self._is_faked = is_faked
-
-    def set_current_session(self, source: CurrentSession | None) -> None:
-        self._current_session = source
 
     def joining(self, session: object) -> AbstractContextManager[None]:
         return joining(self, session, takes_any_session=self._is_faked())
@@ -155,11 +152,11 @@ class Enqueuer:
         if (block := current_block(self)) is not None:
             return block.session
         cause = None
-        if self._current_session is None:
+        if self.current_session is None:
             why = "this queue has no current_session"
         else:
             try:  # outside of a request, a context variable raises LookupError and Flask raises RuntimeError
-                session: Any = self._current_session()
+                session: Any = self.current_session()
                 if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
                     session = session()
             except Exception as error:

@@ -170,7 +170,7 @@ class Queue(
         self._registry.keyring = Keyring(encryption_keys)
         self._database = QueueDatabase(tables, session_factory)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
-        self._pusher.enqueuer.set_current_session(check_current_session(current_session))
+        self._pusher.enqueuer.current_session = check_current_session(current_session)
         self.headers: Headers = self._pusher.headers
         self._parts = QueueParts(
             self._database,
@@ -268,7 +268,7 @@ class Queue(
             self._parts = replace(self._parts, shards=made)
         self._registry.keyring = keyring
         if current_session is not None:
-            self._pusher.enqueuer.set_current_session(current_session)
+            self._pusher.enqueuer.current_session = current_session
 
     @property
     def shards(self) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from ._chords import protect_chords
 __all__ = ["WorkerInfo", "counts_in_sorted_set", "make_request", "state_of", "wait_for_chord"]
 
 PICKLE = "application/x-python-serialize"
-NO_CANVAS = ({}, dict.fromkeys(("callbacks", "errbacks", "chain", "chord")))
+NO_CANVAS: tuple[object, ...] = ({}, dict.fromkeys(("callbacks", "errbacks", "chain", "chord")))
 
 
 @dataclass(eq=False)

@@ -5,6 +5,7 @@ One worker process, as the supervising process sees it.
 from __future__ import annotations
 
 import math
+import signal
 import time
 from collections.abc import Callable
 
@@ -81,7 +82,7 @@ class Member:
         self.was_asked_to_stop = True
         self.process.channel.send(Stop(reason, abort))
         if self._silence is None and self.reason is None:
-            self.process.terminate()  # nothing reads the channel yet
+            self.process.send_signal(signal.SIGTERM)  # nothing reads the channel yet
         if timeout is not None:
             self._expect_exit(timeout)
 

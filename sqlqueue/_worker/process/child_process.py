@@ -120,9 +120,6 @@ class ChildProcess:
     def send_signal(self, number: int) -> None:
         self._process.send_signal(number)
 
-    def terminate(self) -> None:
-        self._process.send_signal(signal.SIGTERM)
-
     def stacks(self) -> str:
         """
         The faulthandler dump of its threads, now or from when it crashed. Empty if the child does not answer.
