@@ -63,7 +63,6 @@ class ChildPool:
         self._app = app
         self._worker = settings.name
         self._registry = app.registry
-        self._listeners = app.listeners
         self._find_loader = cache(find_loader)
         self._fail = fail
         self._isolates_all = settings.isolated
@@ -125,7 +124,7 @@ class ChildPool:
         run = IsolatedRun(self._app, child, held, host)
         if held.may_start and held.begin():
             child.jobs += 1
-            outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds)
+            outcome = run.run(wants_all_progress=JobProgressed in self._app.listeners.kinds)
         else:
             outcome = RETURNED
         if outcome.timed_out and not child.is_killed:  # the handler may have left subprocesses, threads or locks behind
