@@ -1154,7 +1154,7 @@ def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> 
 def test_the_program_ends_when_a_job_is_stuck(database: Database, queue: Queue, tmp_path: Path) -> None:
     (tmp_path / "deaf.py").write_text(
         "import contextlib, time\n"
-        "from sqlqueue import JobTimeout, Queue\nfrom sqlqueue._execution import timeouts as _timeouts\n"
+        "from sqlqueue import JobTimeout, Queue\nfrom sqlqueue._execution.time_limits import timeouts as _timeouts\n"
         "_timeouts.STUCK_AFTER = 0.1\n"
         f"queue = Queue({database.url!r})\n"
         "@queue.job(name='deaf', timeout=0.05)\n"
