@@ -72,3 +72,9 @@ def _delivery(payload: dict[str, object]) -> Delivery:
         lease_until=datetime.now(UTC),
         headers={"tenant": "s3cret-word"},
     )
+
+
+@pytest.mark.integration
+def test_the_modules_that_a_queue_used_to_import_are_still_attributes_of_the_package() -> None:
+    code = "import sqlqueue; sqlqueue.Queue(); sqlqueue.events.JobFailed, sqlqueue.relay.Relay, sqlqueue.migrations"
+    subprocess.run([sys.executable, "-c", code], check=True)
