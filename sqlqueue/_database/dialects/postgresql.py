@@ -206,6 +206,8 @@ class PostgreSQL(Database):
         """
         The text, with escapes for what is not ASCII if the database is not in UTF-8.
         """
+        if text.isascii():
+            return text
         info = getattr(driver_connection(connection), "info", None)
         if info:
             encoding = info.parameter_status("server_encoding")
