@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
 from typing import TypeAlias
 
 from sqlqueue._database import database_of
@@ -169,8 +168,7 @@ class Deliveries:
         while True:
             renewed, lost = renew_leases(self._database, [(delivery.id, delivery.token)], length)
             if renewed:
-                read_end = partial(read_lease_end, tables=self._database.tables, id=delivery.id, token=delivery.token)
-                end = self._database.read(read_end)
+                end = self._database.query(read_lease_end, delivery.id, delivery.token)
                 return replace(delivery, lease_until=end or delivery.lease_until)
             if lost:
                 raise StaleDelivery("renew", delivery.id)

@@ -75,7 +75,7 @@ def renew_leases(
         find_lost = partial(lost_leases, tables=database.tables, tokens=dict(rest))
         lost = database.read(find_lost, autocommit=True) if rest else set()
         if gone := [lease for lease in rest if lease[0] in lost]:
-            database.write(lambda connection: renew_holds(connection, database.tables, gone, seconds))
+            database.change(renew_holds, gone, seconds)
     except DBAPIError:
         if not renewed:
             raise

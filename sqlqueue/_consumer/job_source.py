@@ -204,7 +204,7 @@ class JobSource:
             raise
         if others:
             with suppress(DBAPIError):  # the jobs that were taken beside them have to run
-                self._database.write(partial(undo_lease, tables=self._tables, rows=others, committed_token=claim.token))
+                self._database.change(undo_lease, others, committed_token=claim.token)
         return deliveries
 
     def prepare_announced(self, connection: sa.Connection, request: ClaimRequest) -> None:

@@ -59,7 +59,7 @@ def start_up(
     while not stop.is_set():
         try:
             with outages.asking("start"):
-                label = database.read(lambda connection: _check_tables(connection, database.tables))
+                label = database.query(_check_tables)
                 _check_server(database)
                 check_engines(database, registry.jobs(settings.queues))
             _announce(settings, registry, label)

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, database_of, in_groups, now
+from sqlqueue._database import Database, database_of, delete_by_keys, in_groups, now, read_by_keys
 from sqlqueue._database.dialects.turnstile import note_locked
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.edit import clear_unique_keys
@@ -83,8 +83,7 @@ def return_keys(connection: sa.Connection, tables: Tables, ids: Collection[int])
     Otherwise the next push would not find the job that it has to wait for.
     """
     database = database_of(connection.dialect)
-    query = _key_names(tables, database)
-    rows = [row for group in in_groups(sorted(ids)) for row in connection.execute(query, {"ids": group})]
+    rows = read_by_keys(connection, _key_names(tables, database), ids)
     owners = {row.unique_key: row.id for row in sorted(rows, key=lambda row: row.id)}
     for key, id in sorted(owners.items()):
         if connection.execute(_keys_present(tables, database), {"ids": [key]}).first() is None:
@@ -173,8 +172,7 @@ def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str
     """
     database = database_of(connection.dialect)
     ending = list(connection.execute(_locking_expired(tables, database), {"ids": sorted(keys)}).scalars())
-    if ending:
-        connection.execute(database.delete_by_key(tables.keys), {"ids": sorted(ending)})
+    delete_by_keys(connection, tables.keys, ending)
     return len(ending)
 
 
@@ -182,8 +180,7 @@ def _end_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[A
     """
     Delete locked keys, or only mark those that `unique_for` keeps.
     """
-    if deleted := sorted([row.key for row in rows if not row.kept]):
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.keys), {"ids": deleted})
+    delete_by_keys(connection, tables.keys, [row.key for row in rows if not row.kept])
     if marked := sorted([row.key for row in rows if row.kept]):
         connection.execute(_mark_let_go(tables, database_of(connection.dialect)), {"ids": marked})
 

@@ -51,7 +51,7 @@ class Heartbeat:
         settings = self._settings
         tables = self._database.tables
         abandoned_marks.discard((settings.name, self._database.shard))
-        self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
+        self._database.change(register_worker, settings.name, settings.queues)
         find_others = partial(has_other_workers, tables=tables, name=settings.name)
         self.is_alone = not self._database.read(find_others, autocommit=True)
         self._describe()
@@ -62,10 +62,10 @@ class Heartbeat:
         name = self._settings.name
         mark = (name, self._database.shard)
         abandoned_marks.add(mark)
-        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, name))
+        self._database.change(deregister_worker, name)
         abandoned_marks.discard(mark)
         if self._description is not None:
-            self._database.write(partial(delete_description, tables=self._database.tables, worker=name))
+            self._database.change(delete_description, name)
 
     def beat(self) -> None:
         """
@@ -86,7 +86,7 @@ class Heartbeat:
         trouble = self._outages.lasting
         if trouble is not None or self._has_reported:
             self._has_reported = True
-            self._database.write(lambda connection: report_trouble(connection, tables, settings.name, trouble))
+            self._database.change(report_trouble, settings.name, trouble)
             self._has_reported = trouble is not None
         self._describe()
 

@@ -52,13 +52,13 @@ class Maintenance:
         database = self._database
         sweeps = [
             Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
-            Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds, self._grace)),
+            Task("expired holds", CLEAN_EVERY, partial(database.change, delete_expired_holds, self._grace)),
             Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
             Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
             Task("old steps and signals", CLEAN_EVERY, _in_steps(StepSweeps(database).run)),
-            Task("old batches", CLEAN_EVERY, partial(self._write, delete_old_batches)),
-            Task("old controls", CLEAN_EVERY, partial(self._write, delete_old_controls)),
-            Task("old schedules", CLEAN_EVERY, partial(self._write, delete_old_schedules)),
+            Task("old batches", CLEAN_EVERY, partial(database.change, delete_old_batches)),
+            Task("old controls", CLEAN_EVERY, partial(database.change, delete_old_controls)),
+            Task("old schedules", CLEAN_EVERY, partial(database.change, delete_old_schedules)),
         ]
         if keep_failed is not None:
             sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
@@ -72,7 +72,7 @@ class Maintenance:
     def write_history(self) -> None:
         if recent := self._in_flight.take_recent():
             try:
-                self._write(write_tallies, recent)
+                self._database.change(write_tallies, recent)
             except Exception:
                 self._in_flight.return_recent(recent)
                 raise
@@ -80,10 +80,6 @@ class Maintenance:
     def _delete_expired_keys(self) -> bool:
         has_more, self._expired_since = prune_keys(self._database, self._expired_since)
         return has_more
-
-    def _write(self, operation: Callable[..., None], *arguments: object) -> None:
-        database = self._database
-        database.write(lambda connection: operation(connection, database.tables, *arguments))
 
 
 class _SharedSweep:
