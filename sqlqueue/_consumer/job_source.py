@@ -30,11 +30,11 @@ from sqlqueue._model.telemetry.event_bus import Listeners
 from .claims import Claim
 from .finding.finder import Finder
 from .finding.search import Search
-from .judging import quarantine_of
 from .lanes import Lane, first_due
 from .outcome_writer import OutcomeWriter
 from .repairs import Repairs
 from .requests import ClaimRequest
+from .row_verdicts import quarantine_of
 
 __all__ = ["JobSource"]
 

@@ -36,9 +36,9 @@ from sqlqueue._model.text.failure import Failure, Reason, one_line
 from sqlqueue.errors import ArgumentError
 from sqlqueue.events import JobFailed
 
-from .judging import Quarantine, checked_headers, judge, quarantine_of
 from .lanes import Lane
 from .requests import ClaimRequest
+from .row_verdicts import Quarantine, checked_headers, judge, quarantine_of
 
 __all__ = ["Candidate", "Screening"]
 

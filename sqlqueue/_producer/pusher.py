@@ -52,7 +52,8 @@ from .routing import Router, writing_arguments
 
 if TYPE_CHECKING:
     from sqlqueue import events
-    from sqlqueue._producer import deleting
+
+    from . import deleting
 else:
     events = LazyModule("sqlqueue.events")
     deleting = LazyModule("sqlqueue._producer.deleting")

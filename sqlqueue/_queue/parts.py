@@ -17,10 +17,9 @@ from sqlqueue._producer.pusher import Pusher
 from sqlqueue._schedules.declared import DeclaredSchedules
 
 if TYPE_CHECKING:
-    from sqlqueue._queue import admin_parts
     from sqlqueue.testing import Death
 
-    from . import Queue
+    from . import Queue, admin_parts
 else:
     admin_parts = LazyModule("sqlqueue._queue.admin_parts")
 

@@ -21,7 +21,7 @@ from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import RegistrationError
 
 if TYPE_CHECKING:
-    from sqlqueue._schedules import rules, values
+    from . import rules, values
 else:
     rules = LazyModule("sqlqueue._schedules.rules")
     values = LazyModule("sqlqueue._schedules.values")

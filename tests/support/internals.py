@@ -31,11 +31,11 @@ from sqlqueue._consumer.finding.fairness import FairLane
 from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
 from sqlqueue._consumer.held_leases import renew_leases
 from sqlqueue._consumer.job_source import JobSource
-from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import Lane
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._consumer.row_verdicts import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (

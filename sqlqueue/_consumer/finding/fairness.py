@@ -30,8 +30,8 @@ from sqlqueue._driver.states import outside_grace
 from sqlqueue._model.jobs.stored_keys import fair_prefix
 
 from .known_lanes import LATE_COMMIT
+from .search_steps import SearchStep, SearchSteps
 from .shares import Contender, QueueShares, share_out
-from .steps import SearchStep, SearchSteps
 
 __all__ = ["FairLane", "Fairness"]
 

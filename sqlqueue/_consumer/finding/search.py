@@ -24,8 +24,8 @@ from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 
 from .fairness import Fairness
 from .known_lanes import KnownLanes
+from .search_steps import SearchStep, SearchSteps
 from .shares import share_out
-from .steps import SearchStep, SearchSteps
 
 __all__ = ["Search"]
 
