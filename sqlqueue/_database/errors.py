@@ -16,6 +16,7 @@ from sqlqueue.errors import SqlQueueError
 __all__ = [
     "DATABASE_ERRORS",
     "ErrorKind",
+    "error_codes",
     "first_line",
     "is_busy_database",
     "is_failover",
@@ -139,7 +140,7 @@ def kind_of(error: Exception) -> ErrorKind:
         return ErrorKind.CONFLICT  # all connections of the pool are in use
     origin: Any = error.orig
     sqlite_code = getattr(origin, "sqlite_errorcode", None)
-    number, state = _codes(origin)
+    number, state = error_codes(origin)
     if error.statement is None and any(words in str(origin) for words in _TLS_REFUSALS):
         return ErrorKind.REFUSED
     found = None
@@ -229,7 +230,7 @@ def is_lack_of_connection(error: BaseException) -> bool:
         wrapped: Any = error
         if "sqlqueue_at_connect" in vars(wrapped):
             return kind_of(wrapped).is_transient
-        number, state = _codes(wrapped.orig)
+        number, state = error_codes(wrapped.orig)
         return wrapped.statement is None and (state == "53300" or number in (1040, 1203, 1226))
     return getattr(type(error), "sqlstate", None) == "53300"  # asyncpg's own, which SQLAlchemy may not have wrapped
 
@@ -242,7 +243,7 @@ def is_failover(error: BaseException | None) -> bool:
     """
     if not isinstance(error, DBAPIError) or kind_of(error) is not ErrorKind.UNAVAILABLE:
         return False
-    number, state = _codes(error.orig)
+    number, state = error_codes(error.orig)
     return state == _READ_ONLY_STATE if number is None else str(number) in _MYSQL_FAILOVER.split()
 
 
@@ -252,7 +253,7 @@ def is_serialization_failure(error: BaseException) -> bool:
 
     A deadlock counts, and a timeout does not.
     """
-    number, state = _codes(getattr(_wrapped(error), "orig", None))
+    number, state = error_codes(getattr(_wrapped(error), "orig", None))
     return state in ("40001", "40P01") if number is None else number in (1020, 1213, 3101)
 
 
@@ -260,7 +261,7 @@ def is_lock_timeout(error: BaseException) -> bool:
     """
     Whether a server has given up waiting for a lock, or was told not to wait.
     """
-    number, state = _codes(getattr(_wrapped(error), "orig", None))
+    number, state = error_codes(getattr(_wrapped(error), "orig", None))
     return state == "55P03" if number is None else number in (1205, 3572)
 
 
@@ -268,7 +269,7 @@ def is_prepared_statement_error(error: BaseException) -> bool:
     """
     Whether PostgreSQL's session has other prepared statements than the driver expects, as behind a pooler.
     """
-    _, state = _codes(getattr(_wrapped(error), "orig", None))
+    _, state = error_codes(getattr(_wrapped(error), "orig", None))
     return state in ("26000", "42P05")
 
 
@@ -279,7 +280,7 @@ def is_busy_database(error: BaseException) -> bool:
     return getattr(getattr(error, "orig", None), "sqlite_errorname", None) == "SQLITE_BUSY"
 
 
-def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:
+def error_codes(origin: BaseException | None) -> tuple[int | None, str | None]:
     """
     The MySQL error number and the SQLSTATE of a driver's exception.
     """

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TypeAlias
 
-from sqlqueue._database import DATABASE_ERRORS, ErrorKind, kind_of
+from sqlqueue._database import DATABASE_ERRORS, kind_of
 from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE, start
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.deliveries.throttles import Throttle
@@ -36,7 +36,6 @@ __all__ = [
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
 MAX_COUNT = 1_000_000
-TRANSIENT = (ErrorKind.CONFLICT, ErrorKind.LOST, ErrorKind.UNAVAILABLE)
 
 
 class SharedState(Around):
@@ -122,7 +121,7 @@ def released_in_trouble(what: str, context: JobContext) -> Iterator[None]:
     try:
         yield
     except DATABASE_ERRORS as error:
-        if kind_of(error) not in TRANSIENT:
+        if not kind_of(error).is_transient:
             raise
         log.warning("job %d (%s) waits %g s: %s: %s", context.id, context.name, RETRY_DELAY, what, type(error).__name__)
         raise Release(jittered(RETRY_DELAY)) from None

@@ -22,7 +22,7 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
-from sqlqueue._database.errors import ErrorKind, kind_of
+from sqlqueue._database.errors import ErrorKind, error_codes, kind_of
 from sqlqueue._database.expressions import JsonRows, after, before, now, render_as
 from sqlqueue._database.patches.dialects import skip_commits_in_autocommit
 from sqlqueue._database.patches.listeners import listen_once
@@ -459,7 +459,7 @@ def _set_autocommit(connection: sa.Connection) -> None:
 
 
 def _is_undone(connection: sa.Connection, error: DBAPIError) -> bool:
-    number = error.orig.args[0] if error.orig is not None and error.orig.args else None
+    number, _ = error_codes(error.orig)
     if number != LOCK_TIMEOUT:
         return number in UNDOING
     try:

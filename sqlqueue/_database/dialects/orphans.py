@@ -14,6 +14,7 @@ import hashlib
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of
+from sqlqueue._database.errors import error_codes
 
 __all__ = ["NOT_SUPPORTED", "end_marked", "kill", "mark", "unmark"]
 
@@ -76,7 +77,8 @@ def _try_execute(code: int, connection: sa.Connection, statement: str) -> bool:
     try:
         connection.exec_driver_sql(statement)
     except sa.exc.DBAPIError as error:
-        if error.orig is None or error.orig.args[:1] != (code,):
+        number, _ = error_codes(error.orig)
+        if number != code:
             raise
         return False
     return True

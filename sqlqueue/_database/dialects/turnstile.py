@@ -18,6 +18,7 @@ from weakref import WeakKeyDictionary
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of
+from sqlqueue._database.errors import error_codes
 
 from .base import driver_connection, text
 from .mysql import NOWAIT, try_lock
@@ -166,7 +167,8 @@ def _has_named_locks(connection: sa.Connection) -> bool:
     try:
         connection.exec_driver_sql("SELECT GET_LOCK('sqlqueue probe', 0), RELEASE_LOCK('sqlqueue probe')").close()
     except sa.exc.DBAPIError as error:
-        if error.orig is None or not error.orig.args or error.orig.args[0] not in REFUSALS:
+        number, _ = error_codes(error.orig)
+        if number not in REFUSALS:
             raise
         return False
     return True
