@@ -110,7 +110,7 @@ def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     Forget which jobs were cancelled or terminated while they ran, and the trouble of workers that are gone.
     """
     controls = tables.controls.c
-    is_old = controls.created_at < after(sa.literal(-CANCELS_KEPT, sa.BigInteger()))
+    is_old = controls.created_at < after(-CANCELS_KEPT)
     is_passing = is_under(tables, CANCEL, TROUBLE, TERMINATE)
     if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))

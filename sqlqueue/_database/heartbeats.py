@@ -27,5 +27,5 @@ def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str
 @built_once
 def _overdue(tables: Tables) -> Query:
     workers = tables.workers.c
-    limit = after(sa.literal(-microseconds(OVERDUE), sa.BigInteger()))
+    limit = after(-microseconds(OVERDUE))
     return sa.select(workers.id, workers.heartbeat, now()).where(workers.heartbeat < limit)

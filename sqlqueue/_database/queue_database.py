@@ -32,6 +32,7 @@ from .connections.instrumentation import uninstrumented
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import Run, Transactions
 from .connections.watching import watch_jobs
+from .dialects.urls import url_of
 from .schema import Tables
 
 if TYPE_CHECKING:
@@ -83,8 +84,7 @@ class QueueDatabase:
     def __str__(self) -> str:
         if self.has_shards:
             return ", ".join(f"{name}={shard}" for name, shard in self.shards.items())
-        url = self.source if isinstance(self.source, URL) else getattr(self.source, "url", None)
-        return url.render_as_string(hide_password=True) if url is not None else "not configured"
+        return "not configured" if self.source is None else url_of(self.source).render_as_string(hide_password=True)
 
     @property
     def is_configured(self) -> bool:

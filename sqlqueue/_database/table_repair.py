@@ -64,7 +64,7 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
             _build_concurrently(op, tables, schema, version, indexes)
         else:
             for defect in indexes:
-                alter_in_use(op, [table.name], schema, partial(_build, op, _index_of(defect), schema))
+                alter_in_use(op, [table.name], schema, partial(_build, op, defect, schema))
     if isinstance(op, Script):
         op.run_checked()  # an upgrade that follows fails with it
 
@@ -84,23 +84,21 @@ def _build_concurrently(
             elif defect.name == f"{tables.jobs.name}_lanes":
                 indexes.create(defect.name, v3.LANES)
             else:
-                names = [column.name for column in _index_of(defect).columns]
-                where = _condition(_index_of(defect))
+                names, where = _definition(defect)
                 indexes.create(defect.name, f"({', '.join(names)})" + (f" WHERE {where}" if where else ""))
 
 
-def _build(op: Resumable, index: sa.Index, schema: str | None) -> None:
-    assert index.table is not None
-    names = [column.name for column in index.columns]
-    where = _condition(index)
+def _build(op: Resumable, defect: Defect, schema: str | None) -> None:
+    names, where = _definition(defect)
     sqlite_where = sa.text(where) if where else None
-    op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sqlite_where)
+    op.create_index(defect.name, defect.table.name, names, schema=schema, sqlite_where=sqlite_where)
 
 
-def _index_of(defect: Defect) -> sa.Index:
-    return next(index for index in defect.table.indexes if index.name == defect.name)
-
-
-def _condition(index: sa.Index) -> str | None:
+def _definition(defect: Defect) -> tuple[list[str], str | None]:
+    """
+    The columns and the condition that a defective index should have.
+    """
+    index = next(index for index in defect.table.indexes if index.name == defect.name)
     where = index.dialect_kwargs.get("sqlite_where")  # the same on PostgreSQL, except for the index of ready jobs
-    return None if where is None else str(where.compile(compile_kwargs={"include_table": False}))
+    condition = None if where is None else str(where.compile(compile_kwargs={"include_table": False}))
+    return [column.name for column in index.columns], condition

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
-from sqlqueue._database.dialects.urls import has_server
+from sqlqueue._database.dialects.urls import has_server, url_of
 
 __all__ = ["Likeness", "is_same_address", "is_same_database", "likeness"]
 
@@ -37,7 +37,7 @@ def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
         return Likeness.NOTHING
     if isinstance(source, sa.Engine) and source.pool is engine.pool:
         return Likeness.POOL
-    source_url = source.url if isinstance(source, sa.Engine) else source
+    source_url = url_of(source)
     ours = (source_url.username, source_url.query.get("options"))
     theirs = (engine.url.username, engine.url.query.get("options"))
     return Likeness.LOGIN if ours == theirs else Likeness.ADDRESS

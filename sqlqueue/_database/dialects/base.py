@@ -727,4 +727,4 @@ def _in_autocommit(driver: Any) -> bool:
     if callable(ask):
         return bool(ask())
     flag = getattr(driver, "autocommit", None)  # psycopg, psycopg2, pg8000, SQLAlchemy's adapter for asyncpg
-    return flag if isinstance(flag, bool) else False
+    return flag is True

@@ -56,17 +56,17 @@ def mark_session(
         probes: also look for a pooler that passes on real ids, which takes extra round trips.
     """
     id = _login_id(connection)
-    if probes and dialect.name == "postgresql" and is_behind_pooler(connection, id):
-        return None
     # Most poolers make up the id that they give at login.
-    session_id = "pg_backend_pid()" if dialect.name == "postgresql" else "CONNECTION_ID()"
-    is_direct = f"{session_id} = {id:d}"
     if dialect.name == "postgresql":
+        if probes and is_behind_pooler(connection, id):
+            return None
+        is_direct = f"pg_backend_pid() = {id:d}"
         unlock = f"pg_advisory_unlock_shared({_key(before.owner)})" if before else "0"
         statement = f"""
             SELECT {STARTED}, {CLUSTER}, {unlock}, pg_try_advisory_lock_shared({_key(owner)})
             FROM pg_stat_get_activity(pg_backend_pid()) WHERE {is_direct}"""
     else:
+        is_direct = f"CONNECTION_ID() = {id:d}"
         unlock = f"RELEASE_LOCK('{_prefix(before.owner)}{id}')" if before else "0"
         statement = f"SELECT {VIEWPOINT}, 0, {unlock}, GET_LOCK('{_prefix(owner)}{id}', 0) FROM DUAL WHERE {is_direct}"
     with closing(connection.cursor()) as cursor:

@@ -129,6 +129,6 @@ def delete_old_batches(connection: sa.Connection, tables: Tables) -> None:
     batches = tables.batches.c
     finished = sa.select(batches.id, batches.finished_at).where(batches.pending == 0)
     oldest = finished.order_by(batches.id).limit(MAX_IDS_PER_STATEMENT).subquery()
-    is_old = oldest.c.finished_at < after(sa.literal(-RETENTION_MICROSECONDS, sa.BigInteger()))
+    is_old = oldest.c.finished_at < after(-RETENTION_MICROSECONDS)
     if old := connection.scalars(sa.select(oldest.c.id).where(is_old)).all():
         delete_finished(connection, tables, old)
