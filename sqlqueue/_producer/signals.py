@@ -4,10 +4,9 @@ Sending signals and posting to mailboxes in the caller's transaction.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from datetime import timedelta
+from typing import Literal
 
-import sqlalchemy as sa
 from sqlalchemy.orm import scoped_session
 
 from sqlqueue._database import database_of
@@ -25,48 +24,31 @@ from sqlqueue.errors import ArgumentError
 from .after_commit import UNCOMMITTED_SIGNAL, follow_transaction
 from .routing import Router, writing_arguments
 
-__all__ = ["post", "signal"]
+__all__ = ["send"]
 
 MAX_SIGNAL_BYTES = 64 * 1024
 
 
-def signal(router: Router, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> Answer:
-    """
-    See `Queue.signal`.
-    """
-    router = router.routed(session, "signal")
-    key = check_step_name(key, "key")
-    keep = seconds(expire_after, "expire_after")
-    text = _encode_signal(value)
-    if (recipient := router.recipient(session)) is not None:
-        return recipient.signal(session, key, read_value(text, "value"), router.shard)
-    return _send(router, session, "signal", lambda connection: send_signal(connection, router.tables, key, text, keep))
-
-
-def post(router: Router, session: AnySession, key: str, value: object, expire_after: float | timedelta) -> None:
-    """
-    See `Queue.post`.
-    """
-
-    def store(connection: sa.Connection) -> tuple[Answer, int | None]:
-        return "accepted", post_value(connection, router.tables, key, text, keep)
-
-    router = router.routed(session, "post")
-    key = check_step_name(key, "key")
-    keep = seconds(expire_after, "expire_after")
-    text = _encode_signal(value)
-    if (recipient := router.recipient(session)) is not None:
-        recipient.post(session, key, read_value(text, "value"), router.shard)
-    else:
-        _send(router, session, "post", store)
-
-
-def _send(
-    router: Router, session: AnySession, method: str, store: Callable[[sa.Connection], tuple[Answer, int | None]]
+def send(
+    router: Router,
+    session: AnySession,
+    key: str,
+    value: object,
+    expire_after: float | timedelta,
+    *,
+    method: Literal["signal", "post"],
 ) -> Answer:
     """
-    Store a signal or a mailbox's value, and wake the job that `store` returns.
+    Store a signal or a mailbox's value, and wake the job that waits for it. A post is always accepted.
     """
+    router = router.routed(session, method)
+    key = check_step_name(key, "key")
+    keep = seconds(expire_after, "expire_after")
+    text = _encode_signal(value)
+    if (recipient := router.recipient(session)) is not None:
+        receive = recipient.signal if method == "signal" else recipient.post
+        return receive(session, key, read_value(text, "value"), router.shard) or "accepted"
+
     if isinstance(session, scoped_session):
         session = session()
     connection = router.connection(session, method)
@@ -74,7 +56,11 @@ def _send(
     with writing_arguments(connection):
         database.lock_for_writing(connection, router.tables)
         require_v4(connection, router.tables, f"queue.{method}()")
-        answer, job_id = store(connection)
+        if method == "signal":
+            answer, job_id = send_signal(connection, router.tables, key, text, keep)
+        else:
+            answer = "accepted"
+            job_id = post_value(connection, router.tables, key, text, keep)
         queue = None if job_id is None else wake_receiver(connection, router.tables, job_id)
     if answer == "accepted":
         opened = follow_transaction(session, connection, router.tables, database.wakes_by_push(connection))

@@ -53,7 +53,7 @@ class SignalMethods(HasParts):
                 refund.push(session, order_id)
             ```
         """
-        return signals.signal(self._pusher, session, key, value, expire_after)
+        return signals.send(self._pusher, session, key, value, expire_after, method="signal")
 
     @session_first
     async def signal_async(
@@ -94,7 +94,7 @@ class SignalMethods(HasParts):
         Example:
             `queue.post(session, f"approval:{request_id}", "approved")`
         """
-        signals.post(self._pusher, session, key, value, expire_after)
+        signals.send(self._pusher, session, key, value, expire_after, method="post")
 
     @session_first
     async def post_async(
