@@ -53,9 +53,9 @@ class Block:
         """
         Whether its transaction still takes writes, or has not begun.
         """
-        if self.has_transaction_ended or (isinstance(self.sync, sa.Connection) and self.sync.closed):
+        if self.has_transaction_ended:
             return False
-        if isinstance(self.sync, sa.Connection) and _is_django_in_autocommit(self.sync):
+        if isinstance(self.sync, sa.Connection) and (self.sync.closed or _is_django_in_autocommit(self.sync)):
             return False
         root = self.sync.get_transaction()
         is_ending = root is not None and not root.is_active  # as in a listener of after_commit

@@ -152,7 +152,7 @@ class Pusher(Router):
             return pusher.push(session, job)
         job = self._prepare(job, {})
         if (recipient := self.recipient(session)) is not None:
-            return self._with_shard_name(recipient.push(session, with_shard(job, self.shard)))
+            return replace(recipient.push(session, with_shard(job, self.shard)), shard=self.shard)
         if isinstance(session, scoped_session):
             session = session()
         opened = open_transaction(session)
@@ -177,7 +177,7 @@ class Pusher(Router):
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
         else:
             self._warn_if_own_duplicate([pushed.id])
-        return pushed if self.shard is None else self._with_shard_name(pushed)
+        return pushed if self.shard is None else replace(pushed, shard=self.shard)
 
     def push_many(self, session: AnySession, jobs: Sequence[BoundJob], method: str) -> int:
         """
@@ -251,18 +251,13 @@ class Pusher(Router):
         `push_workflows` for one chain or batch.
         """
         pusher = self.routed(session, "push", shards_in(workflow)) if self._shards else self
-        if pusher is not self:
-            return pusher.push_workflow(session, workflow)
-        pushed = self.push_workflows(session, [workflow]).pushed
-        return NOTHING if pushed is None else self._with_shard_name(pushed)
+        pushed = pusher.push_workflows(session, [workflow]).pushed
+        return NOTHING if pushed is None else replace(pushed, shard=pusher.shard)
 
     def _warn_if_own_duplicate(self, holders: Sequence[int | None]) -> None:
         run = current_run()
         if run is not None and run.delivery.id in holders and run.host.shard == self.shard:
             self.registry.warnings.warn_once(run.delivery, OWN_DUPLICATE)
-
-    def _with_shard_name(self, pushed: Pushed) -> Pushed:
-        return replace(pushed, shard=self.shard)
 
     def delete(self, session: AnySession, wanted: int | str, shard: str | None = None, /) -> bool:
         """
@@ -274,10 +269,9 @@ class Pusher(Router):
         """
         Return the payload of a queued job, if the caller's transaction can see it.
         """
-        if (pusher := self.routed(session, "push", [shard])) is not self:
-            return pusher.payload_of(session, id, shard=None)
+        pusher = self.routed(session, "push", [shard])
         query = sa.select(self.tables.jobs.c.payload).where(self.tables.jobs.c.id == id)
-        return None if self.recipient(session) is not None else self.connection(session, "push").scalar(query)
+        return None if pusher.recipient(session) is not None else pusher.connection(session, "push").scalar(query)
 
     def prepare_all(self, jobs: Iterable[BoundJob]) -> list[BoundJob]:
         """
