@@ -63,7 +63,7 @@ class JobFilter:
         object.__setattr__(self, "state", check_state(self.state))
         checks: dict[str, Any] = {"queue": check_queue_name, "name": check_job_name, "reason": _check_reason}
         checks |= dict.fromkeys(("name_part", "error", "error_class"), check_search_text)
-        checks["fair_by"] = partial(check_text, wanted="a non-empty string")
+        checks["fair_by"] = check_text
         checks |= dict.fromkeys(("since", "before"), _check_timestamp)
         checks |= dict.fromkeys(("batch", "after_id", "before_id"), partial(check_integer, least=0, most=MAX_ID))
         for name, check in checks.items():

@@ -27,6 +27,7 @@ from .json_codecs import JSON, MAX_LEVELS, Misfit, WrongType, as_dict
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [
+    "DECODER",
     "HIDDEN",
     "MESSAGE",
     "RESERVED",
@@ -157,7 +158,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 # Circular values hit the nesting limit long before they get here.
 _ENCODER = json.JSONEncoder(ensure_ascii=True, allow_nan=False, check_circular=False, separators=(",", ":"))
-_DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
+DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
 
 
 def to_json(payload: Mapping[str, JSON]) -> str:
@@ -182,7 +183,7 @@ def from_json(text: object) -> dict[str, JSON]:
     # This runs for every job. decode() would spend most of its time looking for whitespace with regular expressions.
     stripped = text.strip(" \t\n\r") if isinstance(text, str) else ""
     try:
-        payload, end = _DECODER.raw_decode(stripped)
+        payload, end = DECODER.raw_decode(stripped)
     except (ValueError, RecursionError):
         payload = None
         end = 0

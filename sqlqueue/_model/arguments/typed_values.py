@@ -11,12 +11,12 @@ import json
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from typing import NoReturn
 
 from sqlqueue._model.text.parsing import tidy
 from sqlqueue.errors import OptionError
 
 from .json_codecs import JSON
+from .serialization import DECODER
 
 __all__ = ["parse_value", "syntax_error"]
 
@@ -42,7 +42,7 @@ def parse_value(text: str, name: str, *, quote: Callable[[str], str] | None = st
     if text in ("NaN", "Infinity", "-Infinity"):  # only Python's JSON has these
         return text
     with suppress(ValueError, RecursionError):
-        value: JSON = json.loads(text, parse_constant=_refuse_constant)
+        value: JSON = DECODER.decode(text)
         return value
     if not _is_nearly_json(text):
         return text
@@ -67,10 +67,6 @@ def syntax_error(text: str) -> str:
     except (ValueError, RecursionError):
         pass
     return ""
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(name)
 
 
 def _is_nearly_json(text: str) -> bool:

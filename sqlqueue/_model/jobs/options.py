@@ -181,7 +181,7 @@ def _check_unique(value: object, name: str) -> object:
     return value
 
 
-def check_text(text: object, name: str, wanted: str) -> str:
+def check_text(text: object, name: str, wanted: str = "a non-empty string") -> str:
     if not isinstance(text, str) or not text or SURROGATE.search(text):
         raise _invalid(name, wanted, text, str)
     return text
@@ -303,10 +303,10 @@ class PushOptions:
     max_attempts: int | None = _option(partial(check_integer, most=MAX_ATTEMPTS))
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
-    ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
+    ordered_by: str | None = _option(check_text)
     timeout: float | None = _option(_check_timeout)
     """Only set by a push. A decorator's or route's timeout is in `HandlerOptions`."""
-    fair_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
+    fair_by: str | None = _option(check_text)
     shard: str | None = _option(check_shard_name)
     """Where the row is written. It is not stored."""
     max_delay: float | None = _option(seconds)

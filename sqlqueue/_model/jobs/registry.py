@@ -598,7 +598,7 @@ def _merge(routes: Mapping[str, Options], job: Job[..., Any] | None, *names: str
     The handler options of a job. Routes of the first name win over those of the second.
     """
     code = NO_HANDLER_OPTIONS if job is None else job.code
-    for name in reversed(list(dict.fromkeys(names))):
+    for name in reversed(dict.fromkeys(names)):
         if name in routes:
             code = routes[name][1].with_defaults(code)
     return code

@@ -52,7 +52,7 @@ def stored_once_key(key: str) -> str:
     Raises:
         OptionError: not a string, or an empty one.
     """
-    return shared_key(KeyKind.ONCE, "", check_text(key, "key", "a non-empty string"))
+    return shared_key(KeyKind.ONCE, "", check_text(key, "key"))
 
 
 def stored_order(ordered_by: str | None) -> str | None:

@@ -8,7 +8,7 @@ of the batch.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar, cast
@@ -246,10 +246,10 @@ def jobs_in(item: Workflow) -> Iterator[BoundJob]:
     if isinstance(item, BoundJob):
         yield item
         return
-    callbacks = (item.on_success, item.on_failure, item.on_finish) if isinstance(item, Batch) else ()
-    parts: Sequence[Workflow] = item.links if isinstance(item, Chain) else item.members
-    for part in (*parts, *(callback for callback in callbacks if callback is not None)):
-        yield from jobs_in(part)
+    parts = item.links if isinstance(item, Chain) else (*item.members, item.on_success, item.on_failure, item.on_finish)
+    for part in parts:
+        if part is not None:
+            yield from jobs_in(part)
 
 
 def replace_jobs(item: Workflow, change: Callable[[BoundJob], BoundJob]) -> Workflow:
