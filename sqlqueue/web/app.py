@@ -36,7 +36,7 @@ from sqlqueue.errors import OptionError, SqlQueueError
 
 from . import pages
 from .bulk import ACTIONS, change_many
-from .changes import CHANGES, FORMS, Change
+from .changes import CHANGES, Change
 from .format import FILTERS, describe_error
 from .shard_pages import ALL_SHARDS_PAGES
 from .view import NotFound, Page, Rendering, View, parse_integer
@@ -83,8 +83,6 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
     routes: list[Route | Mount] = [Route(path, partial(site.show, page)) for path, page in pages.PAGES.items()]
     for path, change in CHANGES.items():
         routes.append(Route(path, partial(site.change, partial(_change_one, change)), methods=["POST"]))
-    for path, handle in FORMS.items():
-        routes.append(Route(path, partial(site.change, partial(_handle_form, handle)), methods=["POST"]))
     bulk_endpoint = partial(site.change, _change_many)
     routes += [Route(path, bulk_endpoint, methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
     routes.append(Mount("/static", StaticFiles(directory=HERE / "static")))
@@ -226,12 +224,8 @@ class _Site:
         return str(user) if user else None
 
 
-def _change_one(change: Change, view: View, form: Form, user: str) -> str:
-    return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view.queue, view.path)
-
-
-def _handle_form(handle: Callable[[View], Rendering | str], view: View, form: Form, user: str) -> Rendering | str:
-    return "there is no such id" if view.path["id"] > MAX_ID else handle(view)
+def _change_one(change: Change, view: View, form: Form, user: str) -> Rendering | str:
+    return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view)
 
 
 def _change_many(view: View, form: Form, user: str) -> Rendering | str:

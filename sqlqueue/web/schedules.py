@@ -4,11 +4,6 @@ The page of schedules, and its forms.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
-from sqlqueue._queue import Queue
-
 from .view import PAGE_SIZE, Rendering, View
 
 __all__ = ["SCHEDULE_CHANGES", "schedules_page"]
@@ -31,22 +26,22 @@ def schedules_page(view: View) -> Rendering:
     }
 
 
-def _pause(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "paused", found=queue.schedules.pause(path["name"]))
+def _pause(view: View) -> str:
+    return _outcome(view.path["name"], "paused", found=view.queue.schedules.pause(view.path["name"]))
 
 
-def _resume(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "resumed", found=queue.schedules.resume(path["name"]))
+def _resume(view: View) -> str:
+    return _outcome(view.path["name"], "resumed", found=view.queue.schedules.resume(view.path["name"]))
 
 
-def _forget(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "deleted", found=queue.schedules.forget(path["name"]))
+def _forget(view: View) -> str:
+    return _outcome(view.path["name"], "deleted", found=view.queue.schedules.forget(view.path["name"]))
 
 
-def _run(queue: Queue, path: Mapping[str, Any]) -> str:
-    pushed = queue.schedules.run(path["name"])
+def _run(view: View) -> str:
+    pushed = view.queue.schedules.run(view.path["name"])
     if pushed.created:
-        return f"pushed {path['name']} as job {pushed.id}"
+        return f"pushed {view.path['name']} as job {pushed.id}"
     return "nothing pushed: its last run is unfinished or its key is taken"
 
 
