@@ -168,11 +168,10 @@ class _Runs(Collector):
         return [*self._runs.describe(), *self._seconds.describe()]
 
     def collect(self) -> list[Metric]:
-        for names in self._jobs.queues().values():  # at each scrape, as jobs may be registered later
-            for name, shard in product(names, self._shards):
-                self._seconds.labels(name, *shard)
-                for status in STATUSES.values():
-                    self._runs.labels(name, status, *shard)
+        for job, shard in product(self._jobs.jobs(), self._shards):  # at each scrape, as jobs may be registered later
+            self._seconds.labels(job.name, *shard)
+            for status in STATUSES.values():
+                self._runs.labels(job.name, status, *shard)
         return [*self._runs.collect(), *self._seconds.collect()]
 
 
@@ -224,8 +223,7 @@ class _Queues(Collector):
             for name, since in self._oldest_messages():
                 lag.add_metric([name], _age(since, moment))
             has_waiting = any(row.delayed or row.pending for row in stats.values())
-            count = partial(count_waiting_for_keys, tables=self._database.tables, limit=COUNT_LIMIT)
-            keyless.add_metric([], self._database.read(count) if has_waiting else 0)
+            keyless.add_metric([], self._database.query(count_waiting_for_keys, COUNT_LIMIT) if has_waiting else 0)
             failures = self._count_failed()
             failed.add_metric([], COUNT_LIMIT if failures is None else failures)
             exact.add_metric([], are_stats_exact and failures is not None)
@@ -274,8 +272,7 @@ class _Queues(Collector):
         registry = parts_of(self._queue).registry
         for queue, names in registry.queues().items():
             if relays := [name for name in names if name in registry.outlets]:
-                query = partial(oldest_unfinished, tables=self._database.tables, queue=queue, limit=COUNT_LIMIT)
-                oldest = self._database.read(query)
+                oldest = self._database.query(oldest_unfinished, queue, COUNT_LIMIT)
                 yield from ((name, oldest.get(name)) for name in relays)
 
     def _with_empty_queues(self, stats: Mapping[str, QueueStats]) -> list[QueueStats]:

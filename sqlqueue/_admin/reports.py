@@ -10,10 +10,8 @@ from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 
-from sqlqueue._database import now
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._driver.states import has_lease
 from sqlqueue._features.finished.statistics import JobStats, read_job_stats
 from sqlqueue._features.steps.children import parent_of
 from sqlqueue._model.arguments.json_codecs import JSON
@@ -121,12 +119,13 @@ class Reports:
         check_id(id)
         return self._database.query(read_job, id)
 
-    def search(self, *, visible_only: bool = False) -> Search:
+    def search(self, time_limit: float | None = None, *, visible_only: bool = False) -> Search:
         """
-        A search without a time limit.
+        A search whose time limit, if it has one, starts now.
         """
         database = self._database
-        return Search(reporting(database.read), database.tables, self._registry, database.shard, visible_only)
+        read = reporting(database.read, time_limit)
+        return Search(read, database.tables, self._registry, database.shard, visible_only)
 
     def matching(self, text: str, state: str, batch: int | None, limit: int) -> list[JobRecord]:
         """
@@ -170,8 +169,8 @@ class Reports:
         """
         How many jobs wait: pending and delayed.
         """
-        jobs = self._database.tables.jobs
-        return self._count(jobs.c.queue == check_queue_name(queue), ~has_lease(jobs) | (jobs.c.available_at <= now()))
+        tables = self._database.tables
+        return self._count(tables.jobs.c.queue == check_queue_name(queue), ~in_state(tables, "running"))
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """

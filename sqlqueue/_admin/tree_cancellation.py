@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 
+from sqlqueue._database import in_groups
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.steps.descendants import joins_of, read_level
 from sqlqueue._lifecycle.cancelling import Cancelled
@@ -61,8 +62,8 @@ class TreeCancellation:
 
     def _cancel_all(self, ids: Sequence[int]) -> list[LockTimeout]:
         locked: list[LockTimeout] = []
-        for start in range(0, len(ids), JOBS_PER_TRANSACTION):
-            cancelled = self._cancel(ids[start : start + JOBS_PER_TRANSACTION])
+        for group in in_groups(ids, JOBS_PER_TRANSACTION):
+            cancelled = self._cancel(group)
             locked += cancelled.refusals
             if cancelled.jobs:
                 self._count += cancelled.jobs

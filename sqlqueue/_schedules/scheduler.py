@@ -178,15 +178,8 @@ class Scheduler:
                 if row.next_at <= present:
                     self._fire_declared(schedule, present)
             elif row is None or not resumes or present - row.seen_at > LIVE:
-                change = partial(
-                    declare,
-                    tables=self._tables,
-                    schedule=schedule,
-                    job=jobs().get(name),
-                    moment=moment,
-                    resumes=resumes,
-                )
-                log_skips(name, self._database.write(change))
+                skips = self._database.change(declare, schedule, jobs().get(name), moment, resumes=resumes)
+                log_skips(name, skips)
                 self._in_force_since[name] = present
                 if row is not None:
                     rules = map(shown_rule, (row.rule, schedule.rule.text))

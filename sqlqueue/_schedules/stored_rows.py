@@ -250,12 +250,14 @@ def _clock_and_first_due(tables: Tables) -> Query:
     return sa.select(now(), sa.func.min(tables.stored_schedules.c.available_at))
 
 
-def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Sequence[str]:
+def due_names(
+    connection: sa.Connection, tables: Tables, moment: datetime, *where: sa.ColumnElement[bool]
+) -> Sequence[str]:
     """
     The names of the next group of due schedules.
     """
     columns = tables.stored_schedules.c
-    query = sa.select(columns.name).where(columns.available_at <= moment)
+    query = sa.select(columns.name).where(columns.available_at <= moment, *where)
     return connection.scalars(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT)).all()
 
 
@@ -266,9 +268,8 @@ def late_names(connection: sa.Connection, tables: Tables, moment: datetime, by: 
     if not has_v2(connection, tables):
         return []
     columns = tables.stored_schedules.c
-    is_late = (columns.available_at <= moment + RETRY_AFTER_LOCK, columns.next_at < moment - by)
-    query = sa.select(columns.name).where(*is_late, columns.error.is_(None))
-    return connection.scalars(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT)).all()
+    is_late = columns.next_at < moment - by
+    return due_names(connection, tables, moment + RETRY_AFTER_LOCK, is_late, columns.error.is_(None))
 
 
 def fire_due(

@@ -87,7 +87,7 @@ def push(name: str, arguments: str, **options: Any) -> None:
     try:
         parts_of(queue).registry.find(name).signature.decode(payload)
     except UnknownJob:
-        if known := sorted(job for jobs in parts_of(queue).registry.queues().values() for job in jobs):
+        if known := sorted(job.name for job in parts_of(queue).registry.jobs()):
             raise WrongUsage(f"the application has no job {name}; it has: {', '.join(known)}") from None
     given = {option: value for option, value in options.items() if value is not None}
     pushed = parts_of(queue).database.write(lambda connection: queue.push_named(connection, name, payload, **given))

@@ -235,7 +235,7 @@ def work(
 
 def _has_isolated_jobs(queue: Queue) -> bool:
     registry = parts_of(queue).registry
-    return any(registry.handler_options(name).isolated for names in registry.queues().values() for name in names)
+    return any(registry.handler_options(job.name).isolated for job in registry.jobs())
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,11 +76,10 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     """
     database = view.parts.database
     exact = view.read_cached("exact counts", queue_stats)
-    capped_stats = partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)
-    found = database.read(capped_stats) if exact is None else exact
+    found = database.query(limited_stats, FALLBACK_COUNT_LIMIT) if exact is None else exact
     counted_ago = view.cache_age
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
-    done = database.read(partial(done_by_queue, tables=database.tables, since=since))
+    done = database.query(done_by_queue, since)
     failed = view.read_cached("the failed jobs of each queue", _failed_by_queue)
     stats = {str(row.queue): row for row in found}
     paused = set(view.queue.paused())

@@ -80,9 +80,7 @@ class View:
         """
         A search whose time limit starts now.
         """
-        database = self.parts.database
-        read = reporting(database.read, self.time_limit)
-        return Search(read, database.tables, self.parts.registry, database.shard, visible_only=True)
+        return self.parts.admin.reports.search(self.time_limit, visible_only=True)
 
     def read(self, operation: Callable[[sa.Connection, Tables], T]) -> T:
         """

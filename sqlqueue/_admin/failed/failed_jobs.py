@@ -32,7 +32,6 @@ from .failed_queries import (
     FailedJob,
     cancelled_among,
     count_failed,
-    get_failed,
     group_failed,
     list_failed,
     select_failed,
@@ -115,7 +114,9 @@ class FailedJobs:
         known = _valid_ids(id)
         if not known:
             return None
-        return self._database.read(lambda connection: get_failed(connection, self._tables, known[0]), autocommit=True)
+        where = [self._tables.failed.c.id == known[0]]
+        found = self._database.read(partial(list_failed, tables=self._tables, where=where, limit=1), autocommit=True)
+        return found[0] if found else None
 
     def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
         """

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
-from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._database.schema import Tables
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.deliveries.own_headers import without_own_headers
 from sqlqueue._model.text.failure import Reason
@@ -24,7 +24,6 @@ __all__ = [
     "FailedJob",
     "cancelled_among",
     "count_failed",
-    "get_failed",
     "group_failed",
     "list_failed",
     "queues_of_failed",
@@ -79,16 +78,9 @@ def list_failed(connection: sa.Connection, tables: Tables, where: Conditions, *,
     List failed jobs, the newest first.
     """
     failed = tables.failed.c
-    query = _reading(tables).where(*where).order_by(failed.failed_at.desc(), failed.id.desc()).limit(limit)
+    columns = (failed[name] for name in FailedJob.__dataclass_fields__)
+    query = sa.select(*columns).where(*where).order_by(failed.failed_at.desc(), failed.id.desc()).limit(limit)
     return [_failed_job(row) for row in connection.execute(query)]
-
-
-def get_failed(connection: sa.Connection, tables: Tables, id: int) -> FailedJob | None:
-    """
-    One failed job, or None.
-    """
-    row = connection.execute(_reading(tables).where(tables.failed.c.id == id)).one_or_none()
-    return None if row is None else _failed_job(row)
 
 
 def count_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int | None) -> int:
@@ -131,11 +123,6 @@ def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int
     failed = tables.failed.c
     query = sa.select(failed.id).where(failed.reason == Reason.CANCELLED.value)
     return {id for group in in_groups(ids) for id in connection.scalars(query.where(failed.id.in_(group)))}
-
-
-@built_once
-def _reading(tables: Tables) -> Query:
-    return sa.select(*(tables.failed.c[name] for name in FailedJob.__dataclass_fields__))
 
 
 def _failed_job(row: sa.Row[Any]) -> FailedJob:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, read_clock
+from sqlqueue._database import after, database_of, read_by_keys, read_clock
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
@@ -46,7 +46,7 @@ def describe_worker(registry: Registry) -> str | None:
     libraries = {library.name: found for library in registry.libraries if (found := library.describe())}
     if not libraries:
         return None
-    tasks = (name for names in registry.queues().values() for name in names if registry.is_task(name))
+    tasks = (job.name for job in registry.jobs() if registry.is_task(job.name))
     plain_tasks = sorted(name for name in tasks if not registry.is_sensitive(name))
     return json.dumps({"libraries": libraries, "plain_tasks": plain_tasks, "process": own_identity()})
 
@@ -92,12 +92,9 @@ def healthy_workers(connection: sa.Connection, tables: Tables) -> list[HealthyWo
 
 def _read_descriptions(connection: sa.Connection, tables: Tables, workers: list[WorkerInfo]) -> dict[str, Any]:
     signals = tables.signals.c
-    descriptions = {}
-    for start in range(0, len(workers), MAX_IDS_PER_STATEMENT):
-        keys = [_key(worker.name) for worker in workers[start : start + MAX_IDS_PER_STATEMENT]]
-        for name, text in connection.execute(sa.select(signals.name, signals.value).where(signals.key.in_(keys))):
-            descriptions[name] = json.loads(text)
-    return descriptions
+    query = sa.select(signals.name, signals.value).where(database_of(connection.dialect).among(signals.key))
+    rows = read_by_keys(connection, query, [_key(worker.name) for worker in workers])
+    return {row.name: json.loads(row.value) for row in rows}
 
 
 def _key(worker: str) -> str:
