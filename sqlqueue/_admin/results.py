@@ -188,7 +188,6 @@ class Results:
             raise ResultNotKept(f"job {row['id']} is done, but its result was not kept: {row['result_error']}")
         if row["result"] is None:
             return None
-        self._registry.import_all()
         prefix = f"job {row['id']} is done, but its stored result"
         try:
             value = read_value(row["result"], prefix)

@@ -144,12 +144,13 @@ class ChangedRetries:
         if (job := connection.execute(query.where(failed.id == id)).first()) is None:
             return None
         columns = self._new_columns(job, changes) if changes.changes_arguments else {}
+        rewind = None
+        warning = None
         if changes.from_step is not None:
             rewind = plan_rewind(connection, self._tables, id, changes.from_step)
-            return RetryPlan(job.failed_at, bool(job.has_steps), rewind, columns, warning=None)
-        replayed = find_stored_errors(connection, self._tables, [failed.id == id])
-        warning = describe_replay(replayed, self._database.shard) if replayed else None
-        return RetryPlan(job.failed_at, bool(job.has_steps), rewind=None, columns=columns, warning=warning)
+        elif replayed := find_stored_errors(connection, self._tables, [failed.id == id]):
+            warning = describe_replay(replayed, self._database.shard)
+        return RetryPlan(job.failed_at, bool(job.has_steps), rewind, columns, warning)
 
     def _new_columns(self, job: sa.Row[Any], changes: RetryChanges) -> dict[str, str | None]:
         payload = changed_payload(

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from sqlqueue._consumer.lanes import Lane, find_lanes, in_lane
 from sqlqueue._database import by_primary_key, by_ready_index, now
-from sqlqueue._database.schema import FAR, Query, Tables
+from sqlqueue._database.schema import FAR, Tables
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, lease_end, waits_for
 from sqlqueue._model.runs.held_job import Progress
 
@@ -132,10 +132,10 @@ def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list
     """
     Like `queue_stats`, but each count stops at `limit`. It reads lane by lane, so a long backlog costs no more.
     """
-    counts: dict[str, list[dict[str, Any]]] = {}
+    lanes: dict[str, list[QueueStats]] = {}
     for lane in find_lanes(connection, tables, ()):
-        counts.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
-    found = [_limited(queue, counts[queue], limit) for queue in sorted(counts)]
+        lanes.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
+    found = [_add_up(queue, lanes[queue], limit) for queue in sorted(lanes)]
     return [stats for stats in found if stats.total]
 
 
@@ -153,22 +153,14 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
     return oldest
 
 
-def _limited(queue: str, lanes: list[dict[str, Any]], limit: int) -> QueueStats:
-    sums = {name: sum(lane[name] for lane in lanes) for name in ("due", "later", "held", "again", "blocked")}
-    counts = {
-        "pending": sums["due"],
-        "delayed": sums["later"] - sums["held"] + sums["blocked"],
-        "reserved": sums["held"],
-        "total": sums["due"] + sums["later"] + sums["blocked"],
-        "retrying": sums["again"],
-        "blocked": sums["blocked"],
-    }
-    due_times = [lane[name] for lane in lanes for name in ("oldest", "oldest_blocked")]
-    oldest = min((since for since in due_times if since is not None), default=None)
-    return QueueStats(queue, oldest_due=oldest, **{name: min(count, limit) for name, count in counts.items()})
+def _add_up(queue: str, lanes: list[QueueStats], limit: int) -> QueueStats:
+    names = ("pending", "delayed", "reserved", "total", "retrying", "blocked")
+    counts = {name: min(sum(getattr(lane, name) for lane in lanes), limit) for name in names}
+    oldest = min((lane.oldest_due for lane in lanes if lane.oldest_due is not None), default=None)
+    return QueueStats(queue, oldest_due=oldest, **counts)
 
 
-def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> dict[str, Any]:
+def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> QueueStats:
     jobs = tables.jobs.c
     count = sa.func.count
     instant = jobs.available_at.type
@@ -183,9 +175,9 @@ def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: in
     later = up_to(~is_due & (jobs.available_at <= FAR), lease_end(tables.jobs), waits_for(tables.jobs), jobs.attempts)
     again = sa.case((~has_lease(later) & backs_off(later), 1))
     blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))
-    queries: tuple[Query, ...] = (
-        sa.select(count().label("due"), sa.func.min(due.c.available_at, type_=instant).label("oldest")),
-        sa.select(count().label("later"), count(lease_end(later)).label("held"), count(again).label("again")),
-        sa.select(count().label("blocked"), sa.func.min(blocked_since, type_=instant).label("oldest_blocked")),
-    )
-    return {name: value for query in queries for name, value in connection.execute(query).mappings().one().items()}
+    pending, oldest = connection.execute(sa.select(count(), sa.func.min(due.c.available_at, type_=instant))).one()
+    not_due, running, retrying = connection.execute(sa.select(count(), count(lease_end(later)), count(again))).one()
+    blocked, oldest_blocked = connection.execute(sa.select(count(), sa.func.min(blocked_since, type_=instant))).one()
+    total = pending + not_due + blocked
+    since = min(filter(None, (oldest, oldest_blocked)), default=None)
+    return QueueStats(lane.queue, pending, total - pending - running, running, total, since, retrying, blocked)

@@ -11,9 +11,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import after, database_of, in_groups
+from sqlqueue._database import after, database_of, delete_by_keys, in_groups
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2
 from sqlqueue._features.finished.expiry import delete_expired
 from sqlqueue._features.finished.statistics import KEPT_SECONDS
@@ -44,22 +45,18 @@ def prune_finished(database: QueueDatabase) -> bool:
     """
     if not _is_migrated(database):
         return False
-    tables = database.tables
 
-    def delete(connection: sa.Connection, ids: Sequence[int]) -> None:
+    def delete(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
         delete_steps(connection, tables, delete_expired(connection, tables, ids))
 
-    return _prune(database, tables.finished.c.expires_at, seconds=0, delete=delete)
+    return _prune(database, database.tables.finished.c.expires_at, seconds=0, delete=delete)
 
 
 def prune_failed(database: QueueDatabase, seconds: float) -> bool:
     """
     Delete jobs that failed more than `seconds` ago.
     """
-    tables = database.tables
-    return _prune(
-        database, tables.failed.c.failed_at, seconds, lambda connection, ids: forget_failed(connection, tables, ids)
-    )
+    return _prune(database, database.tables.failed.c.failed_at, seconds, forget_failed)
 
 
 def prune_statistics(database: QueueDatabase) -> bool:
@@ -78,7 +75,7 @@ def _prune(
     database: QueueDatabase,
     column: sa.Column[Any],
     seconds: float,
-    delete: Callable[[sa.Connection, Sequence[int]], object] | None = None,
+    delete: Callable[[sa.Connection, Tables, Sequence[int]], object] | None = None,
 ) -> bool:
     table = column.table
     is_old = column <= after(-microseconds(seconds))
@@ -87,18 +84,17 @@ def _prune(
     ids = sorted(database.read(lambda connection: connection.scalars(oldest).all(), autocommit=True))
 
     def step(connection: sa.Connection) -> bool:
-        kind = database_of(connection.dialect)
         has_deleted = False
         # Check the age again, as a job may have been retried and failed since. In WHERE, the planner might pick its
         # index.
-        lock = kind.lock_by_key(sa.select(table.c.id, is_old), table)
+        lock = database_of(connection.dialect).lock_by_key(sa.select(table.c.id, is_old), table)
         for group in in_groups(ids):
             if locked := [id for id, is_still_old in connection.execute(lock, {"ids": group}) if is_still_old]:
                 has_deleted = True
                 if delete is None:
-                    connection.execute(kind.delete_by_key(table), {"ids": locked})
+                    delete_by_keys(connection, table, locked)
                 else:
-                    delete(connection, locked)
+                    delete(connection, database.tables, locked)
         return has_deleted
 
     return bool(ids) and database.write(step) and len(ids) == ROWS_PER_STEP
