@@ -53,6 +53,7 @@ __all__ = [
     "takes_database",
     "tell",
     "user_code",
+    "warn",
     "with_options",
 ]
 
@@ -80,6 +81,14 @@ def tell(level: int, text: str) -> None:
         print_json(level, text)
     else:
         click.echo(f"warning: {text}" if level == logging.WARNING else text, err=True)
+
+
+def warn(*texts: str) -> None:
+    """
+    Write each text as a warning, escaped.
+    """
+    for text in texts:
+        tell(logging.WARNING, printable(text))
 
 
 @contextmanager
@@ -140,7 +149,7 @@ def split_list(text: str, option: str, noun: str) -> list[str]:
 def _remember(context: click.Context, option: click.Parameter, value: Any) -> None:
     if option.name == "url":
         if len(value) > 1:
-            tell(logging.WARNING, "only the last --url is used. For several databases, give your Queue shards=…")
+            warn("only the last --url is used. For several databases, give your Queue shards=…")
         value = value[-1] if value else None
     elif option.name == "shard":
         value = [name for text in value for name in split_list(text, "--shard", "shard")]

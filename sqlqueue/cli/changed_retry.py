@@ -5,7 +5,6 @@ retries the job.
 
 from __future__ import annotations
 
-import logging
 import shlex
 from collections.abc import Sequence
 
@@ -16,9 +15,9 @@ from sqlqueue._admin.failed.rewind_lines import describe_rewind
 from sqlqueue._admin.failed.typed_arguments import TypedText
 from sqlqueue._queue import Queue, parts_of
 
-from .app import tell
+from .app import warn
 from .errors import Failure, WrongUsage
-from .output import print_lines, printable
+from .output import print_lines
 
 __all__ = ["read_assignments", "retry_changed"]
 
@@ -53,10 +52,9 @@ def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dr
         if (retried := retries.retry(id, changes, plan.failed_at)) is None:
             raise Failure(f"job {id} was retried or deleted meanwhile, so this command has changed nothing")
         _, report = retried
-        for warning in report.warnings():
-            tell(logging.WARNING, printable(warning))
+        warn(*report.warnings())
     if plan.warning is not None:
-        tell(logging.WARNING, printable(plan.warning))
+        warn(plan.warning)
     how = f" {changes.describe()}" if changes.changes_arguments else ""
     print_lines([f"1 job {'would be ' if dry_run else ''}put back{how}"])
     if plan.has_steps and plan.rewind is None:

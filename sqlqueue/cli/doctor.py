@@ -44,6 +44,12 @@ COUNT_LIMIT = 10_000
 CONCURRENCY = 10
 WORKER_CONNECTIONS = 4  # used by a busy worker, not counting its handlers
 OLD_WORKER_CONNECTIONS = 6  # before 0.4, a worker's pool kept five
+LACKING = {
+    1: "results, checkpoints and schedules.set need version 2",
+    2: "fair_by needs version 3, which also keeps them fast on a busy database",
+    3: "steps and signals need version 4",
+}
+"""What the older versions of the tables cannot do."""
 
 Finding = tuple[str, str]
 """What is wrong, and what to do."""
@@ -72,27 +78,17 @@ def doctor() -> None:
 
 
 def _examine(queue: Queue) -> Iterator[Finding]:
-    engine = parts_of(queue).database.engine
-    tables = parts_of(queue).database.tables
+    database = parts_of(queue).database
+    engine = database.engine
+    tables = database.tables
     schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
         version = table_version(connection, tables)
         if not sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
             yield "there are no tables", HOW_TO_MIGRATE
             return
-        if version == 1:
-            yield (
-                "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2",
-                HOW_TO_MIGRATE,
-            )
-        elif version == 2:
-            yield (
-                "the tables have version 2: jobs run, but fair_by needs version 3, "
-                "which also keeps them fast on a busy database",
-                HOW_TO_MIGRATE,
-            )
-        elif version == 3:
-            yield "the tables have version 3: jobs run, but steps and signals need version 4", HOW_TO_MIGRATE
+        if version in LACKING:
+            yield f"the tables have version {version}: jobs run, but {LACKING[version]}", HOW_TO_MIGRATE
         elif version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return
@@ -114,11 +110,11 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             f"the clock of this host is {abs(skew).total_seconds():.0f} s {way} the database's",
             "synchronize both clocks with NTP: due times that your code computes are off by that much",
         )
-    source = parts_of(queue).database.source
+    source = database.source
     if isinstance(source, sa.Engine) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_connections(queue)
-    yield from examine_sessions(parts_of(queue).database)
+    yield from examine_sessions(database)
     yield from _examine_jobs(queue, at)
     yield from _examine_versions(queue)
     yield from _examine_keys(queue)

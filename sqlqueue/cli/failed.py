@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from functools import partial
@@ -25,7 +24,7 @@ from sqlqueue._queue import parts_of
 from sqlqueue.errors import ArgumentError
 
 from ._types import QUEUE, TIMESTAMP, choice
-from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, tell, with_options
+from .app import Decorator, Failure, WrongUsage, load_jobs, open_queue, takes_database, warn, with_options
 from .changed_retry import read_assignments, retry_changed
 from .cutoffs import open_with_cutoff
 from .job_options import JOB_ID, change_each, takes_arguments, takes_json, takes_limit, takes_queue
@@ -237,7 +236,7 @@ def retry(
         load_jobs(queue)
     parts = parts_of(queue)
     report = RetryReport()
-    failures = FailedJobs(parts.database, parts.admin.changed_retries, _warn, cutoff=cutoff, report=report)
+    failures = FailedJobs(parts.database, parts.admin.changed_retries, warn, cutoff=cutoff, report=report)
     if ids:
         skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
@@ -260,11 +259,11 @@ def retry(
             # `failed list` shows the newest first, but jobs with an order key have to return oldest first.
             _change(retry_jobs, "put back", sorted(wanted), filters, everything)
         finally:
-            _warn(*report.describe_counts())
+            warn(*report.describe_counts())
     if dry_run:
         selection = JobFilter(among=ids or None, **filters)
         unserved = preview_unserved(parts.database, selection, skip_cancelled=skip_cancelled, to_queue=to_queue)
-        _warn(*unserved_warnings(unserved))
+        warn(*unserved_warnings(unserved))
     if cancelled and skip_cancelled:
         verb = "would be skipped" if dry_run else "skipped"
         click.echo(f"{plural(cancelled, 'cancelled job')} {verb}")
@@ -296,11 +295,6 @@ def forget(
     if everything and not yes and (count := failures.count()):
         click.confirm(f"Delete {plural(count, 'failed job')} permanently? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
-
-
-def _warn(*texts: str) -> None:
-    for text in texts:
-        tell(logging.WARNING, printable(text))
 
 
 def _is_cancelled(failures: FailedJobs, id: int) -> bool:

@@ -1,5 +1,5 @@
 """
-`sqlqueue work --fork`.
+`sqlqueue work --fork`, and the directory in which child processes share their metrics.
 """
 
 from __future__ import annotations
@@ -15,27 +15,26 @@ from sqlqueue._execution.time_limits.gevent_timeouts import threads_are_greenlet
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log
 from sqlqueue._queue import parts_of
-from sqlqueue._worker.isolation.template import CAN_FORK, Template
+from sqlqueue._worker.isolation.template import Template
 from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import Worker, process_of, request_stop, set_hosting
 
 from .app import WrongUsage
 
-__all__ = ["METRICS_VARIABLE", "forking", "preparing_forks"]
+__all__ = ["METRICS_PREFIX", "METRICS_VARIABLE", "forking", "sharing_metrics"]
 
 METRICS_VARIABLE = "PROMETHEUS_MULTIPROC_DIR"
+METRICS_PREFIX = "sqlqueue-metrics-"
 
 
 @contextmanager
-def preparing_forks(*, has_metrics: bool) -> Iterator[None]:
+def sharing_metrics() -> Iterator[None]:
     """
-    Enter this before the import, at which Prometheus's client decides whether processes share their metrics.
+    Give Prometheus's client a temporary directory for the metrics of several processes, unless it has one.
     """
-    if not CAN_FORK:
-        raise WrongUsage("--fork needs Linux")
     with ExitStack() as stack:
-        if has_metrics and not os.environ.get(METRICS_VARIABLE):
-            directory = TemporaryDirectory(prefix="sqlqueue-metrics-", ignore_cleanup_errors=True)
+        if not os.environ.get(METRICS_VARIABLE):
+            directory = TemporaryDirectory(prefix=METRICS_PREFIX, ignore_cleanup_errors=True)
             os.environ[METRICS_VARIABLE] = stack.enter_context(directory)
             stack.callback(os.environ.pop, METRICS_VARIABLE, None)
         yield

@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import shlex
 from collections.abc import Iterator
@@ -29,7 +28,7 @@ from sqlqueue.install._revisions import add_revision, plan_upgrade
 from sqlqueue.install._settings import Location, find_project, flask_directory
 from sqlqueue.install._tables import tables_of
 
-from .app import Failure, WrongUsage, find_queue, loaded_app, started_in, takes_database, tell
+from .app import Failure, WrongUsage, find_queue, loaded_app, started_in, takes_database, warn
 from .flask_app import flask_context, is_flask_app
 from .output import printable
 
@@ -97,7 +96,7 @@ def install(
             if only_print:
                 click.echo(str(code))
                 if existing is not None:
-                    tell(logging.WARNING, printable(f"the project has this revision already: {existing}"))
+                    warn(f"the project has this revision already: {existing}")
                 return
             if existing is not None and (defects := _defects_if_reachable(queue, queue_directory)):
                 click.echo(printable("; ".join(dict.fromkeys(map(str, defects)))))
@@ -116,7 +115,7 @@ def install(
             raise click.ClickException(f"{reason}\n\n{NOTHING_WRITTEN}\n\n{lines}") from error
         click.echo(lines)
         if directory or files or section:
-            tell(logging.WARNING, reason)
+            warn(reason)
 
 
 def _locate(start: Path, directory: Path | None, files: tuple[Path, ...], section: str | None) -> Location:
@@ -152,7 +151,7 @@ def _open_project(location: Location, queue: Queue) -> Iterator[Project]:
             yield project
     if project.is_flask and failure is not None:
         warning = f"`flask db` needs your application, which did not load here: {failure}"
-        tell(logging.WARNING, Failure(warning).message)
+        warn(Failure(warning).message)
 
 
 def _defects_if_reachable(queue: Queue, directory: Path) -> list[Defect]:
@@ -189,13 +188,13 @@ def _write(project: Project, queue: Queue, code: RevisionCode, *, head: str | No
     click.echo(printable(f"written: {path}"))
     if numbered_id is not None:
         remedy = f"delete the file and run this command again with --rev-id {numbered_id}"
-        tell(logging.WARNING, f"your revisions are numbered, but this one has a random id. To number it, {remedy}")
+        warn(f"your revisions are numbered, but this one has a random id. To number it, {remedy}")
 
 
 def _report_existing(path: Path, rev_id: str | None) -> None:
     click.echo(printable(f"the project has this revision already: {path}"))
     if rev_id is not None:
-        tell(logging.WARNING, "--rev-id does not change that file. If it was never applied, you can delete it first")
+        warn("--rev-id does not change that file. If it was never applied, you can delete it first")
 
 
 def _warn_of_old_alembic(project: Project) -> None:

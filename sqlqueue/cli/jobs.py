@@ -216,7 +216,9 @@ def _as_json(job: JobRecord, former_state: str, *, with_arguments: bool) -> dict
     A job's JSON fields. `state` keeps its old values (waiting, running, abandoned) for scripts; `status` has the new.
     """
     fields = asdict(job) | {"state": former_state, "status": job.state}
-    return {name: value for name, value in fields.items() if with_arguments or name != "arguments"}
+    if not with_arguments:
+        del fields["arguments"]
+    return fields
 
 
 @jobs.command("stats")
@@ -329,7 +331,7 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         raise Failure(
             f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed"
         )
-    arguments = {"arguments": queue.arguments(id)} if with_arguments else {}
+    arguments = json.dumps(queue.arguments(id), ensure_ascii=False) if with_arguments else None
     result, result_error = parts_of(queue).admin.reports.stored_result(id)
     if as_json:
         fields = _as_json(job, (queue.get(id) or job).state, with_arguments=with_arguments)
@@ -362,7 +364,7 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         "traceback": f"sqlqueue failed show {id}" if job.state == "failed" else None,
         "result": job.result_location or (shown_result if job.state == "done" else None),
         "steps": HIDDEN_RESULTS if job.arguments is None and any(step.result for step in job.steps) else None,
-        **{name: json.dumps(value, ensure_ascii=False) for name, value in arguments.items()},
+        "arguments": arguments,
     }
     print_fields({name: value for name, value in fields.items() if value is not None})
     click.echo()

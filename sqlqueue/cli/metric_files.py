@@ -20,9 +20,10 @@ from prometheus_client.core import Metric
 from prometheus_client.mmap_dict import MmapedDict
 from prometheus_client.multiprocess import MultiProcessCollector
 
-__all__ = ["PREFIX", "MetricFiles", "survive_cleaning"]
+from .forks import METRICS_PREFIX
 
-PREFIX = "sqlqueue-metrics-"
+__all__ = ["MetricFiles", "survive_cleaning"]
+
 FILE = re.compile(r"(?:counter|histogram|summary|gauge_(?P<mode>[a-z]+))_(?P<pid>.+)\.db")
 
 
@@ -43,7 +44,7 @@ def survive_cleaning() -> None:
 def _restore(directory: Path) -> None:
     directory.mkdir(0o700, parents=True, exist_ok=True)
     # Anybody could have taken the name while it was free.
-    if directory.name.startswith(PREFIX) and directory.lstat().st_uid != os.geteuid():
+    if directory.name.startswith(METRICS_PREFIX) and directory.lstat().st_uid != os.geteuid():
         raise PermissionError(f"{directory} belongs to another user")
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from tempfile import TemporaryDirectory
 
 from prometheus_client import REGISTRY, CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
@@ -19,11 +18,10 @@ from sqlqueue._queue import Queue
 from sqlqueue.prometheus import Metrics
 
 from .app import WrongUsage
-from .metric_files import PREFIX, MetricFiles
+from .forks import METRICS_VARIABLE, sharing_metrics
+from .metric_files import MetricFiles
 
 __all__ = ["serving_metrics"]
-
-VARIABLE = "PROMETHEUS_MULTIPROC_DIR"
 
 
 @contextmanager
@@ -35,13 +33,12 @@ def serving_metrics(queue: Queue, port: int, *, has_children: bool, runs_jobs: b
     keeps the features that the multiprocess mode lacks.
     """
     with ExitStack() as stack:
-        given = os.environ.get(VARIABLE)
-        if has_children and not given:
-            os.environ[VARIABLE] = stack.enter_context(TemporaryDirectory(prefix=PREFIX, ignore_cleanup_errors=True))
-            stack.callback(os.environ.pop, VARIABLE, None)
+        given = os.environ.get(METRICS_VARIABLE)
+        if has_children:
+            stack.enter_context(sharing_metrics())
         registry = CollectorRegistry()
         files = None
-        if directory := os.environ.get(VARIABLE):
+        if directory := os.environ.get(METRICS_VARIABLE):
             files = stack.enter_context(closing(MetricFiles(directory, is_ours=not given, runs_jobs=runs_jobs)))
         registry.register(_Everything(Metrics(queue).registry, files))
         try:

@@ -65,8 +65,7 @@ def take_over(
     names = _queue_names(queues)
     queue, chosen = _open_application(imports, library)
     url = read_url(broker_url, "BROKER_URL")
-    for shard in _shards(queue):
-        _check_database(shard)
+    _check_databases(queue)
     with chosen.open_broker(url) as broker, _reporting(dry_run=dry_run) as report:
         broker.take_over(names, report, held=held, dry_run=dry_run)
     _exit(report)
@@ -97,8 +96,7 @@ def hand_back(
             f"name the queues to hand back: these settings keep {', '.join(sorted(staying))} in the database"
         )
     url = read_url(broker_url, "BROKER_URL")
-    for shard in _shards(queue):
-        _check_database(shard)
+    _check_databases(queue)
     with chosen.open_broker(url) as broker, _reporting(dry_run=dry_run) as report:
         for name in sorted(staying.intersection(names)):
             report.add_note(f"These settings keep {name} in the database. Change that for its senders and workers.")
@@ -134,19 +132,20 @@ def _shards(queue: Queue) -> list[Queue]:
     return list(parts_of(queue).shards.values()) or [queue]
 
 
-def _check_database(queue: Queue) -> None:
+def _check_databases(queue: Queue) -> None:
     """
-    Fail before anything has moved, and in a dry run too, if the database or its tables are missing.
+    Fail before anything has moved, and in a dry run too, if a database or its tables are missing.
     """
-    database = parts_of(queue).database
-    place = "" if database.shard is None else f"shard {database.shard}: "
-    if file := missing_file(database.engine):
-        raise Failure(f"{place}there is no database {file}; to create it, run: sqlqueue migrate")
-    try:
-        with in_one_line():
-            last_queued_id(database)
-    except Failure as error:
-        raise type(error)(f"{place}{error.message}") from error
+    for shard in _shards(queue):
+        database = parts_of(shard).database
+        place = "" if database.shard is None else f"shard {database.shard}: "
+        if file := missing_file(database.engine):
+            raise Failure(f"{place}there is no database {file}; to create it, run: sqlqueue migrate")
+        try:
+            with in_one_line():
+                last_queued_id(database)
+        except Failure as error:
+            raise type(error)(f"{place}{error.message}") from error
 
 
 class _Progress:

@@ -49,13 +49,11 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
             command(**options)
             return
         except HasShards as error:
-            shards = error.shards
-            one_is_enough = error.one_is_enough
-            ask_first = error.ask_first
+            request = error
         if any(options.get(name) for name in ID_OPTIONS):
-            raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(shards)}")
+            raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(request.shards)}")
         as_json = options.get("as_json", False)
-        results, errors = _run_on_each(shards, ask_first, partial(command, **options), has_headings=not as_json)
+        results, errors = _run_on_each(request, partial(command, **options), has_headings=not as_json)
         failed = {name: error.message for name, error in errors.items() if not (results and isinstance(error, NotHere))}
         totals: Counter[str] = Counter()
         for result in results.values():
@@ -67,7 +65,7 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
             click.echo(f"total{without}: {', '.join(f'{what} {count}' for what, count in totals.items())}")
         if not results and all(isinstance(error, WrongUsage) for error in errors.values()):
             raise next(iter(errors.values()))
-        if failed and not (one_is_enough and results):
+        if failed and not (request.one_is_enough and results):
             raise Failure(f"the command failed on shard {', '.join(failed)}")
         click.get_current_context().exit(max(result.exit_code for result in results.values()))
 
@@ -75,12 +73,13 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def _run_on_each(
-    shards: Mapping[str, Queue], ask_first: Question, command: Callable[[], None], *, has_headings: bool
+    request: HasShards, command: Callable[[], None], *, has_headings: bool
 ) -> tuple[dict[str, Collected], dict[str, Failure]]:
+    shards = request.shards
     meta = click.get_current_context().meta
     results: dict[str, Collected] = {}
     errors: dict[str, Failure] = {}
-    for name, answer in ask_shards(shards, lambda name: _ask(shards[name], ask_first)).items():
+    for name, answer in ask_shards(shards, lambda name: _ask(shards[name], request.ask_first)).items():
         result = Collected()
         meta[CURRENT_SHARD] = shards[name]
         meta[FIRST_ANSWER] = answer

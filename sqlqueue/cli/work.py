@@ -29,6 +29,7 @@ from sqlqueue._worker.group.cores import usable_cores
 from sqlqueue._worker.group.group import Group
 from sqlqueue._worker.group.messages import Failed, Shards
 from sqlqueue._worker.group.reporter import Reporter
+from sqlqueue._worker.isolation.template import CAN_FORK
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.worker import settings_of
 from sqlqueue.events import Event
@@ -46,7 +47,7 @@ from .app import (
     takes_app,
     tell,
 )
-from .forks import forking, preparing_forks
+from .forks import METRICS_VARIABLE, forking, sharing_metrics
 from .logs import has_log_handlers, log_to_stderr, use_json
 
 __all__ = ["metrics_served", "work"]
@@ -202,8 +203,10 @@ def work(
     context = click.get_current_context()
     if context.get_parameter_source("concurrency") is ParameterSource.DEFAULT:
         del options["concurrency"]  # the application's library may have another default
-    if fork:
-        context.with_resource(preparing_forks(has_metrics=metrics_port is not None))
+    if fork and not CAN_FORK:
+        raise WrongUsage("--fork needs Linux")
+    if fork and metrics_port is not None:
+        context.with_resource(sharing_metrics())  # before the import, at which Prometheus's client chooses its mode
     if once:
         conflicting = {"--max-jobs": options["max_jobs"], "--processes": processes, "--reload": reload or None}
         for name, value in conflicting.items():
@@ -260,7 +263,7 @@ class _Application:
 
     def load(self) -> Queue:
         # Without the variable, do not import the client yet: the application may still choose its mode.
-        if self.has_metrics and os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
+        if self.has_metrics and os.environ.get(METRICS_VARIABLE):
             with suppress(ImportError):  # reported when the port is opened
                 from .metric_files import survive_cleaning
 
