@@ -13,13 +13,15 @@ from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._consumer.deliveries import check_queues
 from sqlqueue._queue import parts_of
 
-from .app import WrongUsage, open_queue, takes_database
+from .app import Decorator, WrongUsage, open_queue, takes_database
 from .cutoffs import open_with_cutoff
 from .output import add_to_total, plural, printable
 
+takes_queues: Decorator = click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
+
 
 @click.command()
-@click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
+@takes_queues
 @click.option("--force", is_flag=True, help="Required, because deleted jobs cannot be restored.")
 @takes_database
 def clear(queues: Sequence[str], force: bool) -> None:
@@ -41,7 +43,7 @@ def clear(queues: Sequence[str], force: bool) -> None:
 
 
 @click.command()
-@click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
+@takes_queues
 @takes_database
 def pause(queues: Sequence[str]) -> None:
     """
@@ -58,7 +60,7 @@ def pause(queues: Sequence[str]) -> None:
 
 
 @click.command()
-@click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
+@takes_queues
 @takes_database
 def resume(queues: Sequence[str]) -> None:
     """

@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from functools import partial
 from itertools import islice
@@ -131,7 +131,7 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         problem = describe_error(error)
     detail = f": {problem}" if problem else ""
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
-    fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
+    fields |= asdict(progress)
     fields |= {"without_key": report.without_key, "unserved": " ".join(sorted(report.unserved))}
     fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
     fields |= {"skip_wait": "yes"} if skips_sleeps else {}

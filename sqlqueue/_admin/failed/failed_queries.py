@@ -26,7 +26,6 @@ __all__ = [
     "count_failed",
     "group_failed",
     "list_failed",
-    "queues_of_failed",
     "select_failed",
 ]
 
@@ -110,10 +109,6 @@ def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, 
     failed = tables.failed.c
     query = sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(MAX_IDS_PER_STATEMENT)
     return list(connection.scalars(query))
-
-
-def queues_of_failed(connection: sa.Connection, tables: Tables, where: Conditions) -> set[str]:
-    return set(connection.scalars(sa.select(tables.failed.c.queue).where(*where).distinct()))
 
 
 def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:

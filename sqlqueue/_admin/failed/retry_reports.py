@@ -18,8 +18,6 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._lifecycle.retries import retry_failed
 from sqlqueue._model.text.failure import Reason
 
-from .failed_queries import queues_of_failed
-
 __all__ = ["RetryReport", "preview_unserved", "retry_and_report", "unserved_warnings"]
 
 
@@ -80,9 +78,10 @@ def preview_unserved(
     where = wanted.conditions(tables, tables.failed)
     if skip_cancelled:
         where.append(tables.failed.c.reason != Reason.CANCELLED.value)
+    query = sa.select(tables.failed.c.queue).where(*where).distinct()
 
     def read(connection: sa.Connection) -> set[str]:
-        queues = {to_queue or own for own in queues_of_failed(connection, tables, where)}
+        queues = {to_queue or own for own in connection.scalars(query)}
         return unserved_queues(connection, tables, queues)
 
     return reporting(database.read)(read)

@@ -58,7 +58,7 @@ def store_description(connection: sa.Connection, tables: Tables, worker: str, te
     if not has_v4(connection, tables):
         return
     signals = tables.signals
-    expires_at = after(sa.literal(microseconds(DEAD_AFTER), sa.BigInteger()))
+    expires_at = after(microseconds(DEAD_AFTER))
     renewal = sa.update(signals).where(signals.c.key == _key(worker)).values(expires_at=expires_at)
     if has_changed:
         renewal = renewal.values(value=text)

@@ -234,7 +234,7 @@ def _alive(tables: Tables) -> sa.ColumnElement[bool]:
 
 
 def _ago(seconds: float) -> sa.ColumnElement[datetime]:
-    return after(sa.literal(-microseconds(seconds), sa.BigInteger()))
+    return after(-microseconds(seconds))
 
 
 @built_once

@@ -184,6 +184,7 @@ def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobR
     worker = row.get("worker", reservation.holder)
     if reservation.lease_end is None and is_awaited(worker):
         worker = None
+    headers = _headers(row["headers"])
     task_id = task_id_of(row, registry, shard)
     return JobRecord(
         **same,
@@ -201,9 +202,9 @@ def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobR
         errors=errors,
         last_error=final_error or last_error or (errors[-1].error if errors else None),
         reason=row.get("reason"),
-        headers=_headers(row["headers"]),
+        headers=headers,
         followed_by=_following(row.get("chain")),
-        has_checkpoint=CHECKPOINT.name in _headers(row["headers"]),
+        has_checkpoint=CHECKPOINT.name in headers,
         task_id=task_id,
         result_location=result_location(row, registry, task_id),
     )

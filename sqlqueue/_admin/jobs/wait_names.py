@@ -26,8 +26,7 @@ def with_waits(
     """
     Fill in `waits` and `waits_for`. It takes one query for all suspended jobs, and none without any.
     """
-    holders = [Reservation.of(row).holder for row in rows]
-    pairs = list(zip(jobs, holders, strict=True))
+    pairs = [(job, Reservation.of(row).holder) for job, row in zip(jobs, rows, strict=True)]
     suspended = [job.id for job, holder in pairs if job.state == "delayed" and holder in SUSPENSIONS]
     waits = open_waits(connection, tables, suspended)
     return [
