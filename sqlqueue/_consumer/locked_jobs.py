@@ -30,7 +30,7 @@ def find_locked_jobs(
     """
     jobs = tables.jobs
     keys = tables.keys
-    soon = after(sa.literal(microseconds(DUE_SOON), sa.BigInteger()))
+    soon = after(microseconds(DUE_SOON))
     is_candidate = ~has_lease(jobs) | (leased_by(jobs) == worker)
     first = sa.select(jobs.c.id, jobs.c.unique_key).where(jobs.c.available_at <= soon, is_candidate)
     first = first.order_by(jobs.c.available_at, jobs.c.id).limit(PROBED_JOBS)

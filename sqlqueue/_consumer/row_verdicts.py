@@ -123,16 +123,14 @@ def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) 
     if row.lease_end is not None and (used or row.name in never_rerun):
         why = f" of {row.max_attempts}" if used else ", and this job is configured not to run again after that"
         message = f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}"
-        return Failure(Reason.WORKER_LOST, error_class=None, message=message)
+        return Failure.from_text(message, Reason.WORKER_LOST)
     if used:
-        return Failure(
-            Reason.MAX_ATTEMPTS_EXCEEDED, error_class=None, message=f"all {row.max_attempts} attempts are used"
-        )
+        return Failure.from_text(f"all {row.max_attempts} attempts are used", Reason.MAX_ATTEMPTS_EXCEEDED)
     if row.deadline is not None and in_utc(row.deadline) <= now:
         message = f"the deadline passed before attempt {row.attempts + 1} could start"
         if STEPS.is_in(row.headers):
             message = "the deadline passed before the job had finished its steps and waits"
-        return Failure(Reason.DEADLINE_EXCEEDED, error_class=None, message=message)
+        return Failure.from_text(message, Reason.DEADLINE_EXCEEDED)
     return None
 
 
@@ -156,7 +154,7 @@ def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
 
 
 def _damaged(what: str) -> Failure:
-    return Failure(Reason.DAMAGED, error_class=None, message=f"the row is damaged: {what}")
+    return Failure.from_text(f"the row is damaged: {what}", Reason.DAMAGED)
 
 
 @lru_cache(maxsize=8)  # the same for all rows of a claim

@@ -87,7 +87,7 @@ def cancel_job(transition: Transition, id: int) -> bool:
     ending = ending_of(
         row,
         row.priority,
-        Failure(Reason.CANCELLED, error_class=None, message=CANCELLED),
+        Failure.from_text(CANCELLED, Reason.CANCELLED),
         row.holder if is_leased else None,
     )
     if transition.remove([ending]):

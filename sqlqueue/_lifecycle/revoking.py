@@ -22,7 +22,7 @@ from sqlqueue._model.text.failure import Failure, Reason
 __all__ = ["REVOKED", "find_revoked", "keys_in_entry", "revocation_key", "revocation_keys", "revoke", "revoked_among"]
 
 KEPT_FOR = timedelta(days=30)
-REVOKED = Failure(Reason.CANCELLED, error_class=None, message="it was revoked")
+REVOKED = Failure.from_text("it was revoked", Reason.CANCELLED)
 
 
 def revocation_key(text: str) -> str:

@@ -41,9 +41,7 @@ from .on_failure import failure_jobs
 
 __all__ = ["FollowUp", "Transition", "needs_row"]
 
-DAMAGED_CHAIN = Failure(
-    Reason.DAMAGED, error_class=None, message="the job is done, but the rest of its chain is damaged"
-)
+DAMAGED_CHAIN = Failure.from_text("the job is done, but the rest of its chain is damaged", Reason.DAMAGED)
 
 
 @dataclass(slots=True)

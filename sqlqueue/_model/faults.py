@@ -149,9 +149,7 @@ def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcom
     No handler can cause a missing key, so it may wait without limit.
     """
     if isinstance(error, TamperedValue):
-        return Outcome(
-            Status.FAILED, failure=Failure(Reason.DAMAGED, error_class=None, message=str(error)), note=str(error)
-        )
+        return Outcome(Status.FAILED, failure=Failure.from_text(str(error), Reason.DAMAGED), note=str(error))
     job.learn(key_misses=job.findings.key_misses + 1)
     job.note(wait_reason=MISSING_KEY)
     delay = delay_after(RESOURCE_BACKOFF, job.findings.key_misses)

@@ -43,7 +43,7 @@ BATCH_SIZE = 50
 MAX_LOCK_SECONDS = 1.0
 PAUSE_SECONDS = 0.12
 """Writers that wait for SQLite's lock try again every 0.1 s."""
-EXPIRED = Failure(Reason.DEADLINE_EXCEEDED, error_class=None, message="the deadline passed before it was handed back")
+EXPIRED = Failure.from_text("the deadline passed before it was handed back", Reason.DEADLINE_EXCEEDED)
 
 RUN_HERE = "Keep a worker on the database until they have run."
 NOTICES = ("notices, which tell the library that a task has ended", RUN_HERE)

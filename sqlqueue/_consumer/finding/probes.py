@@ -47,7 +47,7 @@ def probe_lanes(
 @built_once
 def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, int], ...]) -> Query:
     jobs = tables.jobs.c
-    horizon = after(sa.literal(microseconds(MIN_LEASE), sa.BigInteger()))
+    horizon = after(microseconds(MIN_LEASE))
 
     def first(column: sa.Column[Any], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[Any]:
         query = sa.select(column).where(*conditions).order_by(jobs.queue, jobs.priority, jobs.available_at)

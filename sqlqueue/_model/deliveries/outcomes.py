@@ -251,7 +251,7 @@ def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
         return Outcome(Status.DISCARDED, note=note)
     if outcome.failure is None:
         last = f"; the last error was: {delivery.last_error}" if delivery.last_error else ""
-        failure = Failure(Reason.DEADLINE_EXCEEDED, error_class=None, message=text + last)
+        failure = Failure.from_text(text + last, Reason.DEADLINE_EXCEEDED)
         return replace(outcome, status=Status.FAILED, failure=failure, note=text)
     late = replace(outcome.failure, reason=Reason.DEADLINE_EXCEEDED)
     return replace(outcome, status=Status.FAILED, failure=late, note=f"{text}: {one_line(late.last_error)}")

@@ -328,7 +328,7 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
     database = database_of(connection.dialect)
     name = name_of(MOVED, key, id)
     if database.walks_dead_rows:
-        values = {"job_id": id, "expires_at": after(sa.literal(MOVE_KEPT, sa.BigInteger()))}
+        values = {"job_id": id, "expires_at": after(MOVE_KEPT)}
         while not database.insert_if_absent(connection, tables.keys, {"key": name, **values}):
             if connection.execute(sa.update(tables.keys).where(tables.keys.c.key == name).values(values)).rowcount:
                 break
