@@ -76,10 +76,10 @@ def attach(
     applications = Applications.of(queue)
     library = applications.add(app, schedules, default_shard, moved)
     library.first_priority = first_priority
-    producer = Producer(app, library, first_priority)
+    producer = Producer(library, first_priority)
     sides = Sides(app, queue, producer, moved)
     app.producer_or_acquire = sides.acquire
-    app.control_cls = partial(Control if moved is None else TwoSidedControl, library.bridge)
+    app.control_cls = partial(Control if moved is None else TwoSidedControl, library.bridge.queue)
     if moved is None:
         app.amqp.Connection = sides.connection
         drop_events(app)

@@ -33,7 +33,6 @@ class Beat:
         self._app = app
         self._bridge = bridge
         self._scheduler: beat.Scheduler | None = None
-        self._declared: set[str] = set()
 
     def _register_tick(self) -> Job[..., None]:
         queue = self._bridge.queue
@@ -62,7 +61,7 @@ class Beat:
         """
         conf = self._app.conf
         parts = parts_of(self._bridge.queue)
-        if self._scheduler is not None and self._declared >= conf.beat_schedule.keys():
+        if self._scheduler is not None and self._scheduler.schedule.keys() >= conf.beat_schedule.keys():
             return
         if not str(conf.beat_scheduler).startswith("celery.beat"):
             raise NotConfigured(f"sqlqueue cannot read the schedules of a custom beat_scheduler: {USE_BEAT}")
@@ -90,7 +89,6 @@ class Beat:
             made = Schedule(job_name(name), rule, lambda tick=tick: tick, catch_up, shard=shard)  # type: ignore[misc]
             parts.schedules.add(made, may_be_late=False)
         self._scheduler = scheduler
-        self._declared = set(scheduler.schedule)
 
     def _rule(self, name: str, when: schedules.BaseSchedule) -> Rule:
         conf = self._app.conf

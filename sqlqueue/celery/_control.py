@@ -20,8 +20,8 @@ from celery import Celery, states
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._model.logs import log
-from sqlqueue._queue import parts_of
-from sqlqueue._tasks.bridge import Bridge, each_shard
+from sqlqueue._queue import Queue, parts_of
+from sqlqueue._tasks.bridge import each_shard
 from sqlqueue.errors import LockTimeout, NotConfigured, SqlQueueError
 
 from ._errors import translating_outages
@@ -64,14 +64,14 @@ def revocation_keys(ids: Iterable[object], stamps: Mapping[str, Any]) -> list[st
 
 
 class Control(control.Control):  # type: ignore[misc]  # Celery has no types
-    def __init__(self, bridge: Bridge, app: Celery) -> None:
+    def __init__(self, queue: Queue, app: Celery) -> None:
         super().__init__(app)
-        self._bridge = bridge
+        self._queue = queue
 
     def purge(self, connection: Any = None) -> int:
         if connection is not None and not is_database(connection):
             return int(super().purge(connection))
-        counts = (purge(self._bridge.queue, name) for name in self.app.amqp.queues)
+        counts = (purge(self._queue, name) for name in self.app.amqp.queues)
         return translating_outages(lambda: sum(counts))
 
     discard_all = purge
@@ -104,14 +104,13 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         stamps = arguments.get("headers") or {}
         stamps_by_name = stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps)
         keys = revocation_keys(ids, stamps_by_name)
-        for database in (parts_of(shard).database for shard in each_shard(self._bridge.queue)):
-            if parts_of(self._bridge.queue).pusher.enqueuer.would_wait_for_itself(database):
+        for database in (parts_of(shard).database for shard in each_shard(self._queue)):
+            if parts_of(self._queue).pusher.enqueuer.would_wait_for_itself(database):
                 raise LockTimeout(
                     "revoke() commits by itself, and SQLite has one writer at a time: "
                     "commit your open transaction first"
                 )
-            revocation = partial(revoke, tables=database.tables, keys=keys, terminate=terminate)
-            translating_outages(partial(database.write, revocation))
+            translating_outages(partial(database.change, revoke, keys, terminate=terminate))
         # Store the state now, as Celery's workers do, so that nobody waits for the result until the task is due.
         backend = self.app.backend
         if not isinstance(backend, DisabledBackend):
@@ -140,7 +139,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
 
         if not reply:
             return None
-        by_node = answer(self.app, self._bridge, question, {**arguments, **more}, is_asked)
+        by_node = answer(self.app, self._queue, question, {**arguments, **more}, is_asked)
         replies = [{node: by_node[node]} for node in sorted(by_node)[: more.get("limit") or None]]
         if callback is not None:
             for node_reply in replies:
@@ -153,9 +152,9 @@ class TwoSidedControl(control.Control):  # type: ignore[misc]  # Celery has no t
     Celery's own commands, while some queues stay on the broker. Revocations and pings also reach the database.
     """
 
-    def __init__(self, bridge: Bridge, app: Celery) -> None:
+    def __init__(self, queue: Queue, app: Celery) -> None:
         super().__init__(app)
-        self._database = Control(bridge, app)
+        self._database = Control(queue, app)
 
     def broadcast(self, command: str, arguments: Any = None, destination: Any = None, *rest: Any, **more: Any) -> Any:
         on_broker = partial(super().broadcast, command, arguments, destination, *rest, **more)

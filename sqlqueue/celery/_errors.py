@@ -64,24 +64,17 @@ SUBCLASSES: dict[type[Exception], type[Exception]] = {
 
 
 def translating_outages(call: Callable[[], T]) -> T:
+    """
+    Make a call. If its error says that the database cannot be used now, raise a copy that is Kombu's too.
+    """
     try:
         return call()
     except Exception as error:
-        outage = _as_outage(error)
-        if outage is None:
+        subclass = SUBCLASSES.get(type(error))
+        if subclass is None:
             raise
-        raise outage from error.__cause__
-
-
-def _as_outage(error: Exception) -> Exception | None:
-    """
-    A copy of the error that is Kombu's too, if it says that the database cannot be used now.
-    """
-    subclass = SUBCLASSES.get(type(error))
-    if subclass is None:
-        return None
-    kind = kind_of(error)
-    if not kind.is_transient and kind is not ErrorKind.REFUSED:
-        return None
-    arguments = error.__reduce__()[1]  # those of its constructor
-    return subclass(*arguments).with_traceback(error.__traceback__)
+        kind = kind_of(error)
+        if not kind.is_transient and kind is not ErrorKind.REFUSED:
+            raise
+        arguments = error.__reduce__()[1]  # those of its constructor
+        raise subclass(*arguments).with_traceback(error.__traceback__) from error.__cause__

@@ -15,7 +15,7 @@ from celery import Celery
 from sqlqueue._admin.fleet.worker_descriptions import HealthyWorker, healthy_workers
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import require_v4
-from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._queue import Queue
 
 from ._active import describe_active
 from ._reading import held_jobs, read_shards
@@ -29,15 +29,15 @@ Node = list[HealthyWorker]
 
 
 def answer(
-    app: Celery, bridge: Bridge, question: str, arguments: Mapping[str, Any], is_asked: Callable[[str], bool]
+    app: Celery, queue: Queue, question: str, arguments: Mapping[str, Any], is_asked: Callable[[str], bool]
 ) -> dict[str, Any]:
     """
     The reply of each healthy node that is asked, by its name.
     """
-    by_shard = read_shards(bridge.queue, _celery_workers, needs_all=question == "active")
+    by_shard = read_shards(queue, _celery_workers, needs_all=question == "active")
     workers = [worker for found in by_shard.values() for worker in found if is_asked(_node_name(worker))]
     if question == "active":
-        return _active(bridge, workers, safe=bool(arguments.get("safe")))
+        return _active(queue, workers, safe=bool(arguments.get("safe")))
     nodes: dict[str, Node] = {}
     for worker in sorted(workers, key=lambda worker: worker.info.since):
         nodes.setdefault(_node_name(worker), []).append(worker)
@@ -59,10 +59,10 @@ def _node_name(worker: HealthyWorker) -> str:
     return str(worker.libraries["celery"]["hostname"])
 
 
-def _active(bridge: Bridge, workers: Iterable[HealthyWorker], *, safe: bool) -> dict[str, Any]:
+def _active(queue: Queue, workers: Iterable[HealthyWorker], *, safe: bool) -> dict[str, Any]:
     by_name = {worker.info.name: worker for worker in workers}
     replies: dict[str, Any] = {_node_name(worker): [] for worker in by_name.values()}
-    for shard, rows in read_shards(bridge.queue, partial(held_jobs, workers=list(by_name)), needs_all=True).items():
+    for shard, rows in read_shards(queue, partial(held_jobs, workers=list(by_name)), needs_all=True).items():
         for row in rows:
             worker = by_name[row["worker"]]
             replies[_node_name(worker)].append(describe_active(row, shard, worker, safe=safe))

@@ -34,7 +34,7 @@ def tell(worker: WorkerInfo, stored: StoredTask) -> None:
     ending = stored.entry["ending"]
     name = (stored.message or {})["headers"]["task"]
     reason = ending["reason"]
-    text = ending.get("error") or ending["reason"]
+    text = ending.get("error") or reason
     task = app.tasks.get(name) or app.tasks["celery.accumulate"]  # any task can stand in for an unknown one
     run = TaskRun(stored)
     request, rejections = make_request(worker, run, task, stored)

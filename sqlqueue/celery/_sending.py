@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping
 from contextvars import ContextVar
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any
 
 import kombu
@@ -19,7 +20,7 @@ from kombu import serialization
 from kombu.common import Broadcast
 from kombu.utils import json as kombu_json
 
-from celery import Celery, signals
+from celery import signals
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
 from sqlqueue._model.arguments.task_payloads import StoredTask
 from sqlqueue._model.jobs.job import BoundJob
@@ -62,12 +63,12 @@ signals.beat_init.connect(lambda **signal: _is_beat.set(True), weak=False)
 
 
 class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
-    def __init__(self, app: Celery, library: CeleryLibrary, first_priority: str | None) -> None:
+    def __init__(self, library: CeleryLibrary, first_priority: str | None) -> None:
         super().__init__(connection(), auto_declare=False)
-        self._app = app
+        self._app = library.app
         self._library = library
         self._first_priority = first_priority
-        self._warned: set[str] = set()
+        self._warn_once = cache(log.warning)
 
     def publish(
         self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any
@@ -98,9 +99,8 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
 
     def _warn_of_sqs_options(self, properties: Mapping[str, Any]) -> None:
         for name, instead in FOR_SQS.items():
-            if properties.get(name) and name not in self._warned:
-                self._warned.add(name)
-                log.warning("%s has no effect without SQS: send the task with %s", name, instead)
+            if properties.get(name):
+                self._warn_once("%s has no effect without SQS: send the task with %s", name, instead)
 
     def bind(
         self,

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import kombu
@@ -47,7 +47,7 @@ class Sides:
         self._producer = producer
         self._moved = moved
         self._is_guarding = False
-        self._warned: set[tuple[str, str]] = set()
+        self._warn_once = cache(log.warning)
 
     def connection(self, url: Any = None, *arguments: Any, **options: Any) -> kombu.Connection:
         """
@@ -119,11 +119,6 @@ class Sides:
             self._warn_once(NOT_JOINED, task)
         if any(options.get(name) for name in SEND_OPTIONS):
             self._warn_once(IGNORED_OPTIONS, task)
-
-    def _warn_once(self, text: str, task: str) -> None:
-        if (text, task) not in self._warned:
-            self._warned.add((text, task))
-            log.warning(text, task)
 
 
 class _RoutingProducer:

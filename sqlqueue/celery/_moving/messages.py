@@ -35,7 +35,7 @@ class Converter:
         self._app = library.app
         self._bridge = library.bridge
         self._first_priority = library.first_priority or first_priority_of(connection.transport.driver_type)
-        self._producer = Producer(library.app, library, self._first_priority)
+        self._producer = Producer(library, self._first_priority)
 
     def to_jobs(self, message: kombu.Message, queues: Iterable[str]) -> list[BoundJob]:
         if message.errors or "task" not in message.headers:
