@@ -16,7 +16,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, now
+from sqlqueue._database import database_of, in_groups, now
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_parked
 from sqlqueue._lifecycle.cancelling import ending_of, reading
@@ -34,7 +34,7 @@ from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import ArgumentError
 
-from .moving import OtherBroker, Report, Unmovable, WaitingTask
+from .moving import RUN_HERE, OtherBroker, Report, Unmovable, WaitingTask
 
 __all__ = ["HandBack"]
 
@@ -45,7 +45,6 @@ PAUSE_SECONDS = 0.12
 """Writers that wait for SQLite's lock try again every 0.1 s."""
 EXPIRED = Failure.from_text("the deadline passed before it was handed back", Reason.DEADLINE_EXCEEDED)
 
-RUN_HERE = "Keep a worker on the database until they have run."
 NOTICES = ("notices, which tell the library that a task has ended", RUN_HERE)
 NATIVE = ("native jobs", RUN_HERE)
 KEYED = ("tasks with a unique key or an order key, which a broker cannot honour", RUN_HERE)
@@ -258,9 +257,8 @@ class HandBack:
     def _report_rest(self, queue: str, *, dry_run: bool) -> None:
         jobs = self._tables.jobs
         label = self._label(queue)
-        ids = self._task_ids(queue)
-        for start in range(0, len(ids), BATCH_SIZE):
-            for verdict in self._database.read(partial(self._preview, queue, ids[start : start + BATCH_SIZE])):
+        for ids in in_groups(self._task_ids(queue), BATCH_SIZE):
+            for verdict in self._database.read(partial(self._preview, queue, ids)):
                 if isinstance(verdict, Unmovable):
                     self._report.add_left(label, verdict.what, verdict.advice)
                 elif not dry_run:

@@ -16,7 +16,9 @@ from sqlqueue._model.jobs.tasks import Library
 from sqlqueue._model.logs import log
 from sqlqueue.errors import SqlQueueError
 
-__all__ = ["BrokerError", "Left", "MovingLibrary", "OtherBroker", "Report", "Unmovable", "WaitingTask"]
+__all__ = ["RUN_HERE", "BrokerError", "Left", "MovingLibrary", "OtherBroker", "Report", "Unmovable", "WaitingTask"]
+
+RUN_HERE = "Keep a worker on the database until they have run."
 
 
 class BrokerError(SqlQueueError):

@@ -23,12 +23,11 @@ from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue
 from sqlqueue._tasks.bridge import SEND_OPTIONS, Bridge, clamped, each_shard
 from sqlqueue._tasks.runs import TaskRun, current_task
-from sqlqueue._tasks.text import parse
 from sqlqueue.errors import NotConfigured
 
 from ._hooks import DramatiqHooks
 from ._library import DramatiqLibrary
-from ._messages import checked_encoder
+from ._messages import encode_fields
 
 if TYPE_CHECKING:
     from ._embedding import Takeover
@@ -99,7 +98,7 @@ class SqlQueueBroker(Broker):
         return message
 
     def _prepare_write(self, message: dramatiq.Message[Any], retrying: TaskRun | None = None) -> Callable[[], None]:
-        fields = parse(checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
+        fields = encode_fields(message.asdict())
         options = message.options
         actor = self.actors.get(message.actor_name)
         queue = q_name(message.queue_name)
@@ -161,13 +160,11 @@ class SqlQueueBroker(Broker):
         from ._embedding import Takeover  # a process that only sends needs no worker
 
         try:
-            takeover = Takeover(worker, self._bridge.queue, self._library)
+            self._takeovers[worker] = Takeover(worker, self._bridge.queue, self._library)
         except BaseException:
             # Middleware has started threads by now, and that of AsyncIO would keep the process alive.
             worker.stop()
             raise
-        takeover.withhold_threads()
-        self._takeovers[worker] = takeover
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 30000) -> NoReturn:
         raise NotConfigured(NO_CONSUMER)

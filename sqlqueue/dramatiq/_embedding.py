@@ -34,9 +34,7 @@ class Takeover:
         self._runner = Runner(worker, queue, self._command)
         self._threads = worker.worker_threads
         self._stack = ExitStack()
-
-    def withhold_threads(self) -> None:
-        self._worker.worker_threads = 0  # they would only idle, but call the hooks for threads
+        worker.worker_threads = 0  # they would only idle, but call the hooks for threads
 
     def replace_threads(self) -> None:
         worker = self._worker

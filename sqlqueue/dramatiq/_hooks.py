@@ -10,9 +10,8 @@ from dramatiq.results import Results
 
 import dramatiq
 from sqlqueue._model.arguments.json_codecs import JSON
-from sqlqueue._tasks.text import parse
 
-from ._messages import checked_encoder
+from ._messages import encode_fields
 
 __all__ = ["DramatiqHooks"]
 
@@ -34,8 +33,7 @@ class DramatiqHooks:
         return f"in Dramatiq's {type(results.backend).__name__} until it expires: message.get_result()"
 
     def encode(self, value: object) -> JSON:
-        encoder = checked_encoder()
-        encoded: JSON = parse(encoder.encode({"args": [value], "kwargs": {}}), type(encoder).__name__)["args"][0]
+        encoded: JSON = encode_fields({"args": [value], "kwargs": {}})["args"][0]
         return encoded
 
     def after_change(self, message: dict[str, Any]) -> dict[str, Any]:

@@ -1,5 +1,5 @@
 """
-From a stored task to Dramatiq's message.
+Converts between stored tasks and Dramatiq's messages.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from dramatiq.common import current_millis
 
 import dramatiq
 from sqlqueue._model.arguments.task_payloads import StoredTask
-from sqlqueue._tasks.text import not_json, unparse
+from sqlqueue._tasks.text import not_json, parse, unparse
 
-__all__ = ["checked_encoder", "restore_message"]
+__all__ = ["checked_encoder", "encode_fields", "restore_message"]
 
 RETRY_OPTIONS = ("retries", "traceback", "requeue_timestamp")
 
@@ -24,6 +24,11 @@ def checked_encoder() -> dramatiq.Encoder:
     if isinstance(encoder, dramatiq.PickleEncoder):
         raise not_json("PickleEncoder")
     return encoder
+
+
+def encode_fields(fields: dict[str, Any]) -> Any:
+    encoder = checked_encoder()
+    return parse(encoder.encode(fields), type(encoder).__name__)
 
 
 def restore_message(task: StoredTask, deadline: datetime | None, *, has_started_over: bool) -> dramatiq.Message[Any]:

@@ -10,7 +10,6 @@ import sys
 import threading
 import time
 from collections.abc import Collection
-from contextlib import ExitStack
 
 import dramatiq
 from sqlqueue._model.logs import log
@@ -151,8 +150,7 @@ class Runner:
 
     def _run(self) -> None:
         try:
-            with ExitStack() as stack:
-                self._serve_metrics(stack)
+            with metrics_served(self._configured.worker.queue, self._metrics_port(), has_children=False):
                 while not self._is_stopped:
                     self._run_next_worker()
         except BaseException as error:
@@ -164,18 +162,17 @@ class Runner:
                 self._command.end_process()
             self._ended.set()
 
-    def _serve_metrics(self, stack: ExitStack) -> None:
+    def _metrics_port(self) -> int | None:
         command = self._command
         port = self._configured.metrics_port
-        if command is not None:
-            if not command.is_first_process:
-                return  # the queue's metrics come from the database, so one process serves them for all
-            has_own_metrics = "prometheus_client" in sys.modules and METRICS_VARIABLE not in os.environ
-            if port is not None and command.processes > 1 and has_own_metrics:
-                log.warning(
-                    "the metrics that actors record stay in their processes unless you set %s", METRICS_VARIABLE
-                )
-        stack.enter_context(metrics_served(self._configured.worker.queue, port, has_children=False))
+        if command is None or port is None:
+            return port
+        if not command.is_first_process:
+            return None  # the queue's metrics come from the database, so one process serves them for all
+        has_own_metrics = "prometheus_client" in sys.modules and METRICS_VARIABLE not in os.environ
+        if command.processes > 1 and has_own_metrics:
+            log.warning("the metrics that actors record stay in their processes unless you set %s", METRICS_VARIABLE)
+        return port
 
     def _run_next_worker(self) -> None:
         hosted = self._start_worker()

@@ -5,8 +5,7 @@ Moves messages from and to Dramatiq's own brokers. Their clients are imported on
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing
 from urllib.parse import urlsplit
 
 from dramatiq.broker import Broker
@@ -23,8 +22,7 @@ PREFETCH = 100
 KINDS = {"redis": "redis", "rediss": "redis", "unix": "redis", "amqp": "rabbitmq", "amqps": "rabbitmq"}
 
 
-@contextmanager
-def open_broker(application: Application, url: str) -> Iterator[OtherBroker]:
+def open_broker(application: Application, url: str) -> AbstractContextManager[OtherBroker]:
     kind = KINDS.get(url.partition("://")[0])
     if kind is None or not all(map(_is_complete, url.split(";") if kind == "rabbitmq" else [url])):
         raise OptionError(BAD_URL)
@@ -35,8 +33,7 @@ def open_broker(application: Application, url: str) -> Iterator[OtherBroker]:
             from .rabbitmq import connect
     except ImportError as error:
         raise NotConfigured(f'this broker needs another package: pip install "dramatiq[{kind}]"') from error
-    with connect(application, url) as broker:
-        yield broker
+    return connect(application, url)
 
 
 def _is_complete(url: str) -> bool:

@@ -16,12 +16,12 @@ from dramatiq.middleware import AgeLimit
 
 import dramatiq
 from sqlqueue._tasks.bridge import clamped
-from sqlqueue._tasks.moving import Report, Unmovable, WaitingTask
+from sqlqueue._tasks.moving import RUN_HERE, Report, Unmovable, WaitingTask
 from sqlqueue._tasks.text import job_name
 from sqlqueue.dramatiq._messages import checked_encoder, restore_message
 from sqlqueue.errors import ArgumentError, OptionError
 
-__all__ = ["BAD_URL", "LATE", "RUN_HERE", "TIMEOUT", "Application", "mention_dead_letters"]
+__all__ = ["BAD_URL", "LATE", "TIMEOUT", "Application", "mention_dead_letters"]
 
 TIMEOUT = 10
 """Seconds to wait for a broker. The database ends a transaction that is idle for 30."""
@@ -30,7 +30,6 @@ BAD_URL = (
     "with special characters in its password percent-encoded"
 )
 LATE = ("messages that arrived during the move", "Switch all senders to the database, then run this again.")
-RUN_HERE = "Keep a worker on the database until they have run."
 
 
 class Application:
