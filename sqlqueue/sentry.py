@@ -141,9 +141,6 @@ class _Tracer:
         sentry_sdk.capture_event(_name_job(job, event | {"level": "error" if is_final else "warning"}), hint)
         return True
 
-    def flush(self) -> None:
-        sentry_sdk.flush(tracing.FLUSH_SECONDS)
-
 
 def _integration() -> Any:
     return sentry_sdk.get_client().get_integration(SqlQueueIntegration)
@@ -266,7 +263,7 @@ def _process_event(event: Any, hint: Any) -> Any:
                 return None
             if all(getattr(record, name, None) is not None for name in JOB_FIELDS):
                 _name_job({name: getattr(record, name) for name in JOB_FIELDS}, event)
-    _remove_parameters(event, lambda statement: HOLDS_ARGUMENTS.search(statement) is not None)
+    _remove_parameters(event, HOLDS_ARGUMENTS.search)
     _remove_arguments(event)
     if _is_sensitive(_error_in(hint.get("exc_info"))):
         _remove_values(event)
@@ -320,7 +317,7 @@ def _remove_values(event: Any) -> None:
         exception["value"] = NOT_RECORDED
 
 
-def _remove_parameters(event: Any, is_secret: Callable[[str], bool]) -> None:
+def _remove_parameters(event: Any, is_secret: Callable[[str], object]) -> None:
     for crumb in event.get("breadcrumbs", {}).get("values", ()):
         if crumb.get("category") == "query" and is_secret(str(crumb.get("message"))):
             (crumb.get("data") or {}).pop("db.params", None)

@@ -128,9 +128,9 @@ def _without_credentials() -> Iterator[None]:
     """
     try:
         yield
+    except _Unavailable as error:
+        raise ConnectionError(f"SQS answered: {error}") from None
     except Exception as error:
-        if isinstance(error, _Unavailable):
-            raise ConnectionError(f"SQS answered: {error}") from None
         name = type(error).__name__
         cause = error
         while isinstance(cause.__context__, Exception):

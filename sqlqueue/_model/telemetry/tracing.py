@@ -75,8 +75,6 @@ class Tracer(Protocol):
         Report a failed attempt, unless the tracer's settings exclude it. Returns whether it was reported.
         """
 
-    def flush(self) -> None: ...
-
 
 tracer: Tracer | None = None
 given_providers: set[Any] = set()
@@ -136,7 +134,7 @@ class RunTrace:
                 if self._tracer.report(fields_of(job), outcome, shortened(error)):
                     outcome = replace(outcome, is_reported=True)
                     if may_be_killed:
-                        self._tracer.flush()
+                        flush_sentry()
         return outcome
 
 
