@@ -47,7 +47,7 @@ def load_cursor(run: HandlerRun) -> None:
         row = run.host.store.read(read)
     except Exception as error:
         if is_temporary(error):
-            raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+            raise NotStarted.from_error(error) from error
         raise
     if row is None:
         raise NotStarted("its lease ended before its cursor was read")

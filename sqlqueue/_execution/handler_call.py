@@ -43,7 +43,7 @@ from sqlqueue.errors import JobTimeout
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import free_key_at_start
 
-from .async_handlers.adapters import LoopInThread, adapted
+from .async_handlers.adapters import adapted, await_on
 from .async_handlers.event_loop import HandlerLoop
 from .async_handlers.greenlets import GREENLET_CALLS, await_only, greenlet_spawn
 from .judging import Origin, Raised, deciding_error, error_of_cut_off
@@ -157,7 +157,7 @@ class HandlerCall:
         context = context_of(run)
         context.name = job.name  # the row may have an old name, under which middleware would count and lock separately
         make_current(context)
-        run.loop = LoopInThread(loop)
+        run.await_on_loop = partial(await_on, loop)
         if signature.takes_context and signature.session_type is None:
             self._watch_sessions()
         leading = (context,) if signature.takes_context else ()

@@ -17,19 +17,7 @@ from sqlqueue._model.runs.middleware import call_layer, call_layer_async, is_asy
 from .blocking_calls import BlockingCalls
 from .event_loop import HandlerLoop
 
-__all__ = ["LoopInThread", "adapted", "await_on"]
-
-
-class LoopInThread:
-    """
-    The `OtherLoop` of a run: the worker's event loop, or a temporary one.
-    """
-
-    def __init__(self, loop: HandlerLoop | None) -> None:
-        self._loop = loop
-
-    def run(self, work: Awaitable[Any], /) -> Any:
-        return await_on(self._loop, work)
+__all__ = ["adapted", "await_on"]
 
 
 def adapted(layer: Layer, *, is_async: bool, loop: HandlerLoop | None) -> Layer:

@@ -121,21 +121,21 @@ class StepHistory:
         """
         The stored step of this name, or a new one.
         """
-        return self.stored.get((kind, name)) or self._new_step(kind, name)
+        return self.stored.get((kind, name)) or Step(kind, name, self._next_start())
 
     def begin_again(self, step: Step) -> None:
         """
         Move a wait that has outlasted a retry from an earlier step behind the steps that have run again.
         """
-        started_at = self._new_step(step.kind, step.name).started_at
+        started_at = self._next_start()
         self.write(partial(set_start, step=step._replace(started_at=started_at, checksum=None)))
 
-    def _new_step(self, kind: Kind, name: str) -> Step:
+    def _next_start(self) -> datetime:
         """
-        A step that begins now, and after all others of the job.
+        The start of a step that begins now, and after all others of the job.
         """
         self._last_start = max(self.database_time(), self._last_start + timedelta.resolution)
-        return Step(kind, name, self._last_start)
+        return self._last_start
 
     def end_of(self, wait: Step) -> float:
         """
@@ -325,4 +325,4 @@ class StepHistory:
             halt_as_stale(self._run)
         except Exception as error:
             is_outage = is_temporary(error) and not self._run.timed_out  # a JobTimeout is an OSError
-            halt(self._run, NotStarted(str(getattr(error, "orig", None) or error)) if is_outage else error)
+            halt(self._run, NotStarted.from_error(error) if is_outage else error)

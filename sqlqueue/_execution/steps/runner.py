@@ -122,10 +122,10 @@ class RunSteps:
             self._calls.check(name, function)
             if type(function.function) is MethodType and function.function == self.current_time:
                 self._waits.uses_now = True
-        if function is not None and self._history.position(kind, name) is None:
-            self._sessions.add_arguments(function)
-            if (handled := sys.exception()) is not None:
-                self._errors.note_new_step(name, handled)
+            if self._history.position(kind, name) is None:
+                self._sessions.add_arguments(function)
+                if (handled := sys.exception()) is not None:
+                    self._errors.note_new_step(name, handled)
         if (pushed := self._sessions.pushed_outside_steps) is not None:
             self._sessions.pushed_outside_steps = None
             warn(self._run, f"pushes {pushed} outside of a step, so each of its runs does: move that into a step")

@@ -146,19 +146,20 @@ class Waits:
         """
         End the wait for a signal or a mailbox, with its value or its timeout.
         """
+        key = _stored_key(step)
         for returned in self._history.returned:
-            if _stored_key(returned) == _stored_key(step):
+            if _stored_key(returned) == key:
                 self._history.returned.remove(returned)
                 return self._history.write(partial(_take_returned, step, returned))
-        is_first = self._first_in_line.setdefault(_stored_key(step), step.name) == step.name
+        is_first = self._first_in_line.setdefault(key, step.name) == step.name
         if is_first or self._run.delivery.clock() >= self._history.end_of(step):
             with suppress(signals.KeyIsLocked):
                 step = self._history.write(partial(self._take_sent, step))
         if is_first and step.state != WAITING:
-            del self._first_in_line[_stored_key(step)]
+            del self._first_in_line[key]
         if step.state == WAITING:
             kind = "signal" if step.mailbox is None else "mailbox"
-            raise StillWaiting(Suspension(kind, self._history.end_of(step), keys=(_stored_key(step),)))
+            raise StillWaiting(Suspension(kind, self._history.end_of(step), keys=(key,)))
         return step
 
     def _take_sent(self, step: Step, connection: sa.Connection, tables: Tables) -> Step:

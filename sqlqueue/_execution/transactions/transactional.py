@@ -80,19 +80,18 @@ def run_in_session(
         NotStarted: `work` did not run, or it is not known whether a chunk's transaction was committed.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
-    opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
-    transaction = _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)
+    opened, transaction = _begin(database, run, kind, open_session)
     run.held.has_lock = transaction.has_lock
     opened.commit_page = transaction.commit_page
     try:
-        if run.held.lost and not is_locked:
+        if run.held.lost and not transaction.is_locked:
             raise NotStarted("its lease ended before its transaction began")
         if run.held.delivery.expires_within(0):
             raise NotStarted("its deadline passed before its transaction began")
         if run.held.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before its transaction began")
-        if is_locked and run.members:
-            lock_deliveries(connection, database.tables, [member.delivery for member in run.members[1:]])
+        if transaction.is_locked and run.members:
+            lock_deliveries(transaction.connection, database.tables, [member.delivery for member in run.members[1:]])
         if run.connected is not None:
             run.connected.set()
         result = work(opened)
@@ -121,7 +120,7 @@ def run_step_in_session(
     kind: SessionType,
     work: Callable[[HandlerSession], T],
     record: Callable[[sa.Connection, T], object],
-) -> T:
+) -> None:
     """
     Run `work` and `record` its result in one transaction. Unlike a handler's transaction, it begins and ends while the
     timeout may interrupt the thread.
@@ -130,9 +129,7 @@ def run_step_in_session(
     begun: list[tuple[HandlerSession, _Transaction]] = []
 
     def begin() -> None:
-        open_session = run.host.open_session or open_within_share
-        opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
-        begun.append((opened, _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)))
+        begun.append(_begin(database, run, kind, run.host.open_session or open_within_share))
 
     def commit(connection: sa.Connection) -> None:
         dialect = database_of(connection.dialect)
@@ -147,7 +144,6 @@ def run_step_in_session(
         with refusing_commits(opened.sync, None if run.host.test_connection is not None else transaction.flush()):
             result = work(opened)
         run.shielded(commit)(transaction.flush())
-        return result
     except BaseException as error:
         for opened, transaction in begun:
             # An interrupted thread may be in the middle of an exchange with the database.
@@ -180,7 +176,7 @@ class _Transaction:
         self._tables = tables
         self._held = run.held
         self._session = session
-        self._is_locked = is_locked
+        self.is_locked = is_locked
         self._is_marked = run.host.is_child
         self._is_borrowed = connection is run.host.test_connection
         self._is_between_pages = False
@@ -188,7 +184,7 @@ class _Transaction:
         self._adopt(connection)
 
     def has_lock(self) -> bool:
-        return self._is_locked and (self._is_between_pages or self._session.get_transaction() is self._transaction)
+        return self.is_locked and (self._is_between_pages or self._session.get_transaction() is self._transaction)
 
     def flush(self) -> sa.Connection:
         """
@@ -202,8 +198,8 @@ class _Transaction:
                 raise RuntimeError(
                     "the handler has closed its session, which has undone its work: the worker commits and closes it"
                 )
-            self._connection = _connection_of(session, self._tables)
-        return self._connection
+            self.connection = _connection_of(session, self._tables)
+        return self.connection
 
     def commit(self) -> None:
         try:
@@ -212,12 +208,12 @@ class _Transaction:
             # A failed COMMIT may leave the transaction open, as SQLite's does when the database is busy.
             if not self._is_borrowed:
                 with contextlib.suppress(Exception):
-                    self._connection.invalidate()
+                    self.connection.invalidate()
             raise
 
     def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
         is_same = self._session.get_transaction() is self._transaction
-        has_new_savepoint = is_same and self._connection.get_nested_transaction() is not self._savepoint
+        has_new_savepoint = is_same and self.connection.get_nested_transaction() is not self._savepoint
         if self._session.in_nested_transaction() or has_new_savepoint:
             raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
         connection = self.flush()
@@ -237,7 +233,7 @@ class _Transaction:
         """
         SQLite has no queue for its write lock. Others poll for it, and would never hit the instant between two pages.
         """
-        if not database_of(self._connection.dialect).locks_rows and time.monotonic() >= self._yield_at:
+        if not database_of(self.connection.dialect).locks_rows and time.monotonic() >= self._yield_at:
             if can_await():
                 await_only(asyncio.sleep(YIELD_SECONDS))
             else:
@@ -252,15 +248,15 @@ class _Transaction:
             if self._is_marked:
                 mark(connection, self._held.lease)
             ctid = self._held.delivery.ctid
-            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, ctid):
+            if self.is_locked and not lock_delivery(connection, self._tables, *self._held.lease, ctid):
                 raise StaleDelivery("continue", self._held.delivery.id)
         except Exception as error:
             if is_temporary(error):
-                raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+                raise NotStarted.from_error(error) from error
             raise
 
     def _adopt(self, connection: sa.Connection) -> None:
-        self._connection = connection
+        self.connection = connection
         self.on_server = connection.get_transaction()
         self._savepoint = connection.get_nested_transaction()  # in a test's transaction
         self._transaction: object = self._session.get_transaction()
@@ -324,11 +320,10 @@ def was_committed(store: Store | None, held: HeldJob, blocking_calls: BlockingCa
 
 
 def _begin(
-    open_session: Callable[[], HandlerSession], database: QueueDatabase, run: HandlerRun
-) -> tuple[HandlerSession, sa.Connection, bool]:
+    database: QueueDatabase, run: HandlerRun, kind: SessionType, open_session: Open
+) -> tuple[HandlerSession, _Transaction]:
     """
-    Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is
-    locked.
+    Open a session or Connection, and begin its transaction, which may lock the job's row.
 
     A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
     """
@@ -339,7 +334,7 @@ def _begin(
     connection: sa.Connection | None = None
     is_on_own_connection = host.store is not None and host.test_connection is None
     try:
-        opened = open_session()
+        opened = open_session(database, kind)
         connection = _connection_of(opened.sync, tables)
         may_lead_elsewhere = is_on_own_connection and database.session_factory is not None
         if may_lead_elsewhere and database.likeness(connection) < Likeness.CHECKED:
@@ -356,7 +351,6 @@ def _begin(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"
             )
-        return opened, connection, is_locked
     except BaseException as error:
         if opened is not None:
             opened.close()
@@ -365,8 +359,9 @@ def _begin(
             log.error("%s", str(error))  # the job's log line would cut off the remedy
             raise NotStarted("its session cannot be transactional") from error
         if is_temporary(error):
-            raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+            raise NotStarted.from_error(error) from error
         raise
+    return opened, _Transaction(tables, run, opened.sync, connection, is_locked=is_locked)
 
 
 def _check_destination(connection: sa.Connection, database: QueueDatabase, run: HandlerRun) -> None:

@@ -161,6 +161,10 @@ class NotStarted(Exception):
     No transaction could be opened for the handler. It has done nothing, so the job is tried again.
     """
 
+    @classmethod
+    def from_error(cls, error: BaseException) -> NotStarted:
+        return cls(str(getattr(error, "orig", None) or error))  # the driver's error, without the statement
+
 
 class Status(StrEnum):
     """

@@ -9,7 +9,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar
 
 from .steps import StepRunner
 
-__all__ = ["BlockingCaller", "EnqueueSessions", "OtherLoop", "RunTransaction", "StepSource", "TimeoutWatch"]
+__all__ = ["BlockingCaller", "EnqueueSessions", "RunTransaction", "StepSource", "TimeoutWatch"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -34,14 +34,6 @@ class BlockingCaller(Protocol):
     """
 
     def run(self, call: Callable[[], T], /) -> Awaitable[T]: ...
-
-
-class OtherLoop(Protocol):
-    """
-    An event loop in another thread, on which synchronous code can have something awaited.
-    """
-
-    def run(self, work: Awaitable[T], /) -> T: ...
 
 
 class StepSource(Protocol):

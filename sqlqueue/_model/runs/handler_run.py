@@ -17,7 +17,7 @@ from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue._model.deliveries.throttles import Throttle
 
-from .collaborators import BlockingCaller, EnqueueSessions, OtherLoop, RunTransaction, StepSource, TimeoutWatch
+from .collaborators import BlockingCaller, EnqueueSessions, RunTransaction, StepSource, TimeoutWatch
 from .held_job import HeldJob
 
 __all__ = ["HandlerRun", "Host", "Store"]
@@ -148,7 +148,7 @@ class HandlerRun:
     """Set for an async handler, and only then."""
     task: asyncio.Task[Any] | None = None
     """The task of an async handler, while that runs."""
-    loop: OtherLoop | None = None
+    await_on_loop: Callable[[Awaitable[Any]], Any] | None = None
     """Where the middleware of a plain handler awaits."""
     step_source: StepSource | None = None
     """Set until the run has ended."""

@@ -71,7 +71,7 @@ class Around:
             return self._call_async(context, call_next, call)
         with self.around(context) as pause:
             if inspect.isawaitable(pause):
-                run_coroutine = asyncio.run if run is None or run.loop is None else run.loop.run
+                run_coroutine = asyncio.run if run is None or run.await_on_loop is None else run.await_on_loop
                 run_coroutine(asyncio.wait_for(pause, None))
             elif pause:
                 time.sleep(pause)
