@@ -66,9 +66,7 @@ def notice_of(queue: str, payload: Mapping[str, Any], ending: Mapping[str, Any])
 
     Clearing a long queue must not fill it again, so a skipped task has a notice only if somebody may wait for it.
     """
-    entry = open_entry(payload)
-    if entry is None:
-        return []
+    entry = open_entry(payload) or {}
     name = NOTICE_NAMES.get(str(entry.get("library")))
     if name is None:
         return []

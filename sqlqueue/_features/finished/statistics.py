@@ -15,7 +15,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, delete_by_keys, in_groups, read_clock
+from sqlqueue._database import database_of, delete_by_keys, read_by_keys, read_clock
 from sqlqueue._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
 from sqlqueue._database.versions import has_v2, require_v2
 from sqlqueue._model.deliveries.outcomes import Status
@@ -75,7 +75,7 @@ class Tally:
         self.run_times.update(other.run_times)
         self.wait_times.update(other.wait_times)
 
-    def merge_row(self, row: sa.RowMapping) -> None:
+    def merge_row(self, row: Mapping[Any, Any]) -> None:
         for status, column in COLUMNS.items():
             self.counts[status] += row[column]
         self.run_times.add_stored(row.get("run_times", "[]"))
@@ -159,13 +159,11 @@ def _merge_into(
     key_columns = [table.c[key] for key in keys]
     present = connection.execute(sa.select(table.c.id, *key_columns).where(table.c.ended_at == period))
     ids = [id for id, *key in present if tuple(key) in merged]
-    for group in in_groups(ids):
-        # A row that another worker is merging is skipped. Then there are two for a while, and readers add them up.
-        locked = connection.execute(database.lock_by_key(sa.select(table), table), {"ids": group})
-        if rows := locked.mappings().all():
-            delete_by_keys(connection, table, [row["id"] for row in rows])
-        for row in rows:
-            merged[tuple(row[key] for key in keys)].merge_row(row)
+    # A row that another worker is merging is skipped. Then there are two for a while, and readers add them up.
+    rows = read_by_keys(connection, database.lock_by_key(sa.select(table), table), ids)
+    delete_by_keys(connection, table, [row.id for row in rows])
+    for row in rows:
+        merged[tuple(getattr(row, key) for key in keys)].merge_row(row._asdict())
     values = [
         {"ended_at": period, **dict(zip(keys, key, strict=True)), **_columns(table, tally)}
         for key, tally in merged.items()

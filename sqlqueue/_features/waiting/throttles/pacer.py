@@ -178,9 +178,6 @@ class Pacer:
         if met:
             self._met = met | self._met if len(self._met) < MAX_MET else met
 
-    def served_queues(self) -> ServedQueues:
-        return ServedQueues(self.viewpoint)
-
     def doubts(self, waits: Mapping[Throttle, float]) -> set[Throttle]:
         """
         Those of the stored throttles whose settings, or whose wait in seconds, this worker's code does not explain.

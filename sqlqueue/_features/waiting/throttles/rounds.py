@@ -147,7 +147,7 @@ class Round:
 
     @cached_property
     def _served(self) -> ServedQueues:
-        return self._pacer.served_queues()
+        return ServedQueues(self._pacer.viewpoint)
 
     @cached_property
     def _length_of_rest(self) -> float:
@@ -173,7 +173,7 @@ def doubted_throttles(
     """
     The shared throttles of this worker's queues with a long wait that its code does not explain.
     """
-    served = pacer.served_queues()
+    served = ServedQueues(pacer.viewpoint)
     ours = {key: pace for key, pace in paces.items() if pace.has_several_queues or pace.queue in served}
     shared = {key: pace.throttle for key, pace in ours.items() if not pace.throttle.is_per_worker}
     waits = {throttle: seconds_to_wait(throttle, planned[key], moment) for key, throttle in shared.items()}

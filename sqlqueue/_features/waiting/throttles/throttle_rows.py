@@ -111,21 +111,16 @@ def read_planned(
     """
     By key, the planned time of a rate or the end of a breaker's pause. It is `EARLIEST` if there is none.
     """
-    rows = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
-    states = _read_states(connection, tables, set(rows.values()))
-    return {key: states[row] for key, row in rows.items()}
-
-
-def _read_states(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> dict[str, datetime]:
+    state_keys = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
     query = _reading(tables, database_of(connection.dialect), lock=False)
-    rows = read_by_keys(connection, query, keys)
+    rows = read_by_keys(connection, query, set(state_keys.values()))
     journal = Journal(connection, tables, KeyKind.RATE)
     journal.read(row.key for row in rows if row.owner == OWNER)
-    found = dict.fromkeys(keys, EARLIEST)
+    found = {}
     for row in rows:
         if row.owner == BREAKER_OPEN or not KeyKind.BREAKER.matches(row.key):
             found[row.key] = planned_time(row, journal[row.key] if row.owner == OWNER else None)
-    return found
+    return {key: found.get(state, EARLIEST) for key, state in state_keys.items()}
 
 
 # --- the pace ---------------------------------------------------------------------------------------------------------

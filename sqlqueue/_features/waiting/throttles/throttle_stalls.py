@@ -13,7 +13,7 @@ from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._features.waiting.journal import Journal
 
-from .pacer import Pacer
+from .pacer import Pacer, ServedQueues
 from .pacing import is_near, seconds_to_wait
 from .rounds import doubted_throttles, read_woken
 from .throttle_rows import Pace, all_paces, digest_of, paces_in, read_planned
@@ -28,7 +28,7 @@ def stalled_throttles(connection: sa.Connection, tables: Tables, journal: Journa
     rows = connection.execute(_paces_with_woken_jobs(tables)).all()
     stored, moment = paces_in(rows, journal)
     unclaimed = _unclaimed_jobs(connection, tables, rows, stored.values())
-    served = pacer.served_queues()
+    served = ServedQueues(pacer.viewpoint)
 
     def may_need_round(pace: Pace) -> bool:
         alarm = pacer.alarm_of(pace.throttle.key)

@@ -23,6 +23,7 @@ from sqlqueue._model.key_kinds import KeyKind, key_of_list, list_of, pace_key, s
 
 from .pacer import Alarm, Pacer
 from .pacing import BACKUP_DELAY, seconds_to_wait
+from .permits import first_permit
 from .rounds import Round
 from .throttle_rows import THROTTLE, Pace, all_paces, read_paces, read_planned
 from .throttle_stalls import stalled_throttles
@@ -184,7 +185,7 @@ class Throttles(Gate):
         details = _describe(throttle, shows_keys=shows_keys)
         planned = read_planned(self._connection, self._tables, paces, worker=None)[key]
         if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
-            at = planned - (throttle.burst - 1) * throttle.interval
+            at = first_permit(throttle, planned, moment)
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
         return Blocker(f"{reason}: {details}")
 
