@@ -137,18 +137,7 @@ def check_engines(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> Non
         NotTransactional: the sessions of handlers lead to another database.
     """
     check_shard_is_distinct(database)
-    _check_factory(database, jobs)
-
-
-def _check_factory(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> None:
-    """
-    Check that the session factory connects to the queue's database.
-
-    Its URL may be a pooler's, and proves nothing. So write a row, and look for it through the factory's engine.
-
-    Raises:
-        NotTransactional: it leads to another database.
-    """
+    # The factory's URL may be a pooler's, and proves nothing. So write a row, and look for it through its engine.
     kinds = {is_async_type(job.signature.session_type) for job in jobs if job.signature.session_type is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
         if engine is None or database.likeness(engine) >= Likeness.LOGIN:  # the first job finds other connect_args

@@ -40,7 +40,8 @@ class SocketWakeup(Wakeup):
     def __init__(self) -> None:
         self.socket, self._sender = socket.socketpair()
         self._sender.setblocking(False)
-        weakref.finalize(self, self._close, self.socket, self._sender)
+        weakref.finalize(self, self.socket.close)
+        weakref.finalize(self, self._sender.close)
 
     def set(self) -> None:
         if not self.is_set:
@@ -55,8 +56,3 @@ class SocketWakeup(Wakeup):
         self.socket.settimeout(None if timeout == math.inf else timeout)
         with contextlib.suppress(OSError):  # the wait has timed out
             self.socket.recv(4096)
-
-    @staticmethod
-    def _close(*sockets: socket.socket) -> None:
-        for end in sockets:
-            end.close()

@@ -17,11 +17,11 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from functools import partial
-from typing import Any
 
 from sqlqueue._consumer.consumer import host_name
 from sqlqueue._consumer.deliveries import check_lease, check_queues, check_weights
 from sqlqueue._execution.async_handlers.blocking_calls import BlockingCalls
+from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._model.deliveries.backoff import seconds
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import check_integer
@@ -324,12 +324,18 @@ class Worker:
         return run
 
     def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> Supervisor | AllShards:
-        def make(queue: Queue, **options: Any) -> Supervisor:
+        def make(queue: Queue, loop: HandlerLoop | None = None) -> Supervisor:
             find_loader: Callable[[], QueueLoader] = partial(QueueLoader.of, queue, self._queue_factory)
             if self._hosting.fork is not None:
                 find_loader = QueueLoader.of_fork
             return Supervisor(
-                settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options
+                settings_of(self),
+                parts_of(queue),
+                patience,
+                find_loader=find_loader,
+                is_embedded=is_embedded,
+                host=host,
+                loop=loop,
             )
 
         parts = parts_of(self.queue)
@@ -337,10 +343,10 @@ class Worker:
         if self._hosting.is_patient:
             patience = math.inf
         if not parts.shards:
-            return make(self.queue, is_embedded=is_embedded)
+            return make(self.queue)
         if not (self.stop_when_empty or once):
             patience = math.inf  # nobody would restart the worker of one shard while the others go on
-        makers = {name: partial(make, shard, is_embedded=is_embedded) for name, shard in parts.shards.items()}
+        makers = {name: partial(make, shard) for name, shard in parts.shards.items()}
         return AllShards(settings_of(self), makers, host, parts.registry.lifespan)
 
     @untraced()

@@ -48,9 +48,7 @@ class IsolatedRun:
         self.is_too_large = False
 
     def run(self, *, wants_all_progress: bool) -> Outcome:
-        held = self._held
-        child = self._child
-        child.channel.send(Run.of(held, wants_all_progress=wants_all_progress))
+        self._child.channel.send(Run.of(self._held, wants_all_progress=wants_all_progress))
         if (finished := self._serve()) is None:
             return self._judge_death()
         self.is_too_large = finished.is_too_large

@@ -47,8 +47,7 @@ def path_for_libraries() -> list[str]:
 def _first_installed() -> int:
     standard = os.path.dirname(os.__file__)
     start = sys.path.index(standard) if standard in sys.path else 0
-    names = [os.path.basename(entry) for entry in sys.path]
-    for index in range(start, len(names)):
-        if names[index] in ("site-packages", "dist-packages"):
+    for index, entry in enumerate(sys.path[start:], start):
+        if os.path.basename(entry) in ("site-packages", "dist-packages"):
             return index
-    return len(names)
+    return len(sys.path)

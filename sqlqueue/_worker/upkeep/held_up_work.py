@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.lanes import Lane
@@ -57,10 +56,8 @@ class HeldUpWork:
         Args:
             suspect: the worker whose abandoned jobs count. Those of others may be locked by their own handlers.
         """
-        database = self._database
-        find_jobs = partial(find_locked_jobs, tables=database.tables, worker=suspect, is_wanted=self.can_take)
         return {
-            *database.write(find_jobs),
+            *self._database.change(find_locked_jobs, worker=suspect, is_wanted=self.can_take),
             *self._settler.blocked,
             *self._consumer.locked.keys,
             *self._repairer.failed_repairs,

@@ -105,7 +105,7 @@ class VanishedWorkers:
             if has_vanished and not suspect.is_cleared and now >= suspect.retry_at:
                 self._clear(suspect, may_end=is_confirmed)
             if suspect.is_cleared and age >= DEAD_AFTER:  # without its row nobody would look for its sessions again
-                database.write(partial(delete_dead_worker, tables=database.tables, name=suspect.name))
+                database.change(delete_dead_worker, name=suspect.name)
         self._seen = seen
         is_quiet = all(suspect.is_cleared or suspect.is_resting for suspect in self._suspects.values())
         return None if is_quiet else SUSPECT_POLL_SECONDS
@@ -144,7 +144,7 @@ class VanishedWorkers:
         if doomed and (self._is_of_other_shards(suspect) or self._keeps_a_job(suspect)):
             doomed = self._in_the_way(suspect, doomed, {session.id for session in sessions})
             suspect.is_resting = not (doomed or suspect.held_up)
-        if doomed and not read(partial(has_leases, tables=self._database.tables, worker=worker)):
+        if doomed and not self._database.query(has_leases, worker):
             for session in doomed:
                 read(partial(end_session, session=session))
             message = "worker %s has vanished: %d of its sessions are ended, so that their locks are released"
@@ -154,22 +154,18 @@ class VanishedWorkers:
         """
         Whether the suspect holds a job that this worker cannot take.
         """
-        read = self._database.read
-        tables = self._database.tables
         can_take = self._work.can_take
         if suspect.job is not None:
             lane, id = suspect.job
-            if not can_take(lane) and read(partial(holds_job, tables=tables, worker=suspect.name, id=id)):
+            if not can_take(lane) and self._database.query(holds_job, suspect.name, id):
                 return True
         suspect.job = self._find_job(suspect, lambda lane: not can_take(lane))
         return suspect.job is not None
 
     def _find_job(self, suspect: _Suspect, is_wanted: Callable[[Lane], bool]) -> tuple[Lane, int] | None:
-        read = self._database.read
-        tables = self._database.tables
-        for lane in read(partial(find_lanes, tables=tables, queues=())):
+        for lane in self._database.query(find_lanes, queues=()):
             if is_wanted(lane) and (lane.queue, lane.priority) not in suspect.searched:
-                id = read(partial(find_held_job, tables=tables, worker=suspect.name, lane=lane))
+                id = self._database.query(find_held_job, suspect.name, lane)
                 if id is not None:
                     return lane, id
                 suspect.searched.add((lane.queue, lane.priority))
@@ -183,7 +179,7 @@ class VanishedWorkers:
         if database.shard is None:
             return False
         if suspect.is_of_other_shards is None:
-            was_running = database.read(partial(was_running_jobs, tables=database.tables, name=suspect.name))
+            was_running = database.query(was_running_jobs, suspect.name)
             suspect.is_of_other_shards = not was_running and self._find_job(suspect, lambda lane: True) is None
         return suspect.is_of_other_shards
 
