@@ -310,14 +310,13 @@ SELECT sqlqueue_jobs.id, sqlqueue_jobs.errors, UTC_TIMESTAMP(6) AS now
 FROM sqlqueue_jobs FORCE INDEX (PRIMARY)
 WHERE sqlqueue_jobs.id IN (...);
 
-UPDATE sqlqueue_jobs SET errors=:text WHERE sqlqueue_jobs.id = :row;
-
 UPDATE sqlqueue_jobs
 SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused) THEN sqlqueue_jobs.attempts - :unused
     ELSE sqlqueue_jobs.attempts END,
     available_at=(UTC_TIMESTAMP(6) + INTERVAL :delay MICROSECOND), reserved_until=:reserved_until, reserved_by=:reason,
     last_error=coalesce(:error, sqlqueue_jobs.last_error),
-    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END
+    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END,
+    errors=coalesce(:history, sqlqueue_jobs.errors)
 WHERE sqlqueue_jobs.id = :row;
 
 COMMIT;

@@ -29,7 +29,9 @@ RETURNING sqlqueue_jobs.id,
                 CAST(
                     CASE WHEN (available_at > statement_timestamp()) THEN queue
                     ELSE concat_ws(
-                        ' ', queue, priority,
+                        ' ', queue,
+                        CASE WHEN (coalesce(unique_key, ordered_by) IS NOT NULL) THEN '*'
+                            ELSE CAST(priority AS TEXT) END,
                         (
                             SELECT sleepers.names[CAST(
                                 div(
@@ -94,7 +96,9 @@ RETURNING sqlqueue_jobs.id,
                 CAST(
                     CASE WHEN (available_at > statement_timestamp()) THEN queue
                     ELSE concat_ws(
-                        ' ', queue, priority,
+                        ' ', queue,
+                        CASE WHEN (coalesce(unique_key, ordered_by) IS NOT NULL) THEN '*'
+                            ELSE CAST(priority AS TEXT) END,
                         (
                             SELECT sleepers.names[CAST(
                                 div(
@@ -411,15 +415,14 @@ SELECT sqlqueue_jobs.id, sqlqueue_jobs.errors, statement_timestamp() AS now
 FROM sqlqueue_jobs
 WHERE sqlqueue_jobs.id = ANY (CAST((SELECT CAST(:ids::VARCHAR AS BIGINT[]) AS anon_1) AS BIGINT[]));
 
-UPDATE sqlqueue_jobs SET errors=:text::VARCHAR WHERE sqlqueue_jobs.id = :row::BIGINT;
-
 UPDATE sqlqueue_jobs
 SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused::INTEGER) THEN sqlqueue_jobs.attempts - :unused::INTEGER
     ELSE sqlqueue_jobs.attempts END,
     available_at=(statement_timestamp() + :delay::BIGINT * interval '1 microsecond'),
     reserved_until=:reserved_until::TIMESTAMP WITH TIME ZONE, reserved_by=:reason::VARCHAR,
     last_error=coalesce(:error::VARCHAR, sqlqueue_jobs.last_error),
-    progress=CASE WHEN (:suspended::INTEGER = :param_1::INTEGER) THEN sqlqueue_jobs.progress END
+    progress=CASE WHEN (:suspended::INTEGER = :param_1::INTEGER) THEN sqlqueue_jobs.progress END,
+    errors=coalesce(:history::VARCHAR, sqlqueue_jobs.errors)
 WHERE sqlqueue_jobs.id = :row::BIGINT;
 
 SELECT (

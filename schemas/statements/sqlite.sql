@@ -301,8 +301,6 @@ SELECT sqlqueue_jobs.id, sqlqueue_jobs.errors, (strftime('%Y-%m-%d %H:%M:%f', 'n
 FROM sqlqueue_jobs
 WHERE sqlqueue_jobs.id IN (...);
 
-UPDATE sqlqueue_jobs SET errors=:text WHERE sqlqueue_jobs.id = :row;
-
 UPDATE sqlqueue_jobs
 SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused) THEN sqlqueue_jobs.attempts - :unused
     ELSE sqlqueue_jobs.attempts END,
@@ -310,7 +308,8 @@ SET attempts=CASE WHEN (sqlqueue_jobs.attempts >= :unused) THEN sqlqueue_jobs.at
         strftime('%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', (:delay + 999) / 1000 / 1000.0)) || '000'
     ),
     reserved_until=:reserved_until, reserved_by=:reason, last_error=coalesce(:error, sqlqueue_jobs.last_error),
-    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END
+    progress=CASE WHEN (:suspended = :param_1) THEN sqlqueue_jobs.progress END,
+    errors=coalesce(:history, sqlqueue_jobs.errors)
 WHERE sqlqueue_jobs.id = :row;
 
 COMMIT;
