@@ -292,7 +292,7 @@ WAITING = {
     "claim": ("INSERT INTO sqlqueue_failed_jobs", "failed"),
     "complete": ("DELETE", "jobs"),
     "release": ("UPDATE sqlqueue_jobs", "jobs"),
-    "fail": ("UPDATE sqlqueue_jobs", "jobs"),  # it records the error first
+    "fail": ("DELETE", "jobs"),
     "renew": ("UPDATE sqlqueue_jobs", "jobs"),
     "retry": ("INSERT INTO sqlqueue_jobs", "jobs"),
     "clear": ("DELETE", "jobs"),
