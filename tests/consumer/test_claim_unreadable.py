@@ -165,3 +165,11 @@ def test_a_space_behind_the_name_of_a_queue_stops_nobody(queue: Queue, observer:
     assert jobs_in(observer, queue).keys() <= set(bad)
     assert queue.failed.count() == 0
     assert sum(stats.total for stats in queue.stats(limit=5)) == len(jobs_in(observer, queue))
+
+
+@pytest.mark.databases("sqlite")
+def test_a_lost_job_fails_although_its_worker_is_no_text(queue: Queue, observer: Engine, spoil: Any) -> None:
+    (bad,) = put(observer, queue, due_in=-5, lease_in=-1, attempts=5)
+    spoil(bad, "reserved_by", "x'ff'")
+    assert queue.claim() == []
+    assert jobs_in(observer, queue) == {}

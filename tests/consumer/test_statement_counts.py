@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Delivery, Fail, Queue, Reason
+from sqlqueue import Delivery, Fail, Queue, Reason, chain
 from tests.support.clocks import ManualClock
 from tests.support.internals import (
     DONE,
@@ -136,3 +136,11 @@ def test_a_group_of_failures_larger_than_a_packet_is_written_whole(queue: Queue,
         worker.run_until(lambda: worker.counts["failed"] == 50)
     assert sum(statement.startswith("INSERT INTO sqlqueue_failed_jobs") for statement, _ in sent) == 13  # four in each
     assert [row["error_message"] for row in failures(observer, queue)] == ["\x01" * 30_000] * 50
+
+
+def test_the_next_link_of_a_chain_waits_for_no_poll(queue: Queue) -> None:
+    job = queue.job(name="job")(lambda: None)
+    with queue.begin() as session:
+        chain(job.bind(), job.bind()).push(session)
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: worker.counts["done"] == 2, within=0)

@@ -4,6 +4,7 @@ An `enqueue` after the end of its request uses a session that nobody commits. It
 
 import asyncio
 import gc
+import threading
 from contextvars import ContextVar
 
 import flask
@@ -13,6 +14,8 @@ from fastapi.testclient import TestClient
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from tests.support.workers import PATIENCE
 
 pytestmark = pytest.mark.databases("sqlite")
 
@@ -72,7 +75,10 @@ def test_an_enqueue_in_a_background_task_of_fastapi_warns(queue, engine, mail, c
     current = ContextVar("session")
     queue.configure(engine, current_session=current.get)
 
+    threads = []
+
     def send_mail():
+        threads.append(threading.current_thread())
         mail.enqueue()
 
     @app.get("/")
@@ -82,6 +88,7 @@ def test_an_enqueue_in_a_background_task_of_fastapi_warns(queue, engine, mail, c
             background.add_task(send_mail)
 
     TestClient(app).get("/")
+    threads.pop().join(PATIENCE)  # the thread refers to the task of the request, and so to its session
     assert_warned(caplog)
 
 
