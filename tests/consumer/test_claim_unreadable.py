@@ -168,8 +168,9 @@ def test_a_space_behind_the_name_of_a_queue_stops_nobody(queue: Queue, observer:
 
 
 @pytest.mark.databases("sqlite")
-def test_a_lost_job_fails_although_its_worker_is_no_text(queue: Queue, observer: Engine, spoil: Any) -> None:
-    (bad,) = put(observer, queue, due_in=-5, lease_in=-1, attempts=5)
+def test_a_job_can_be_cancelled_although_its_worker_is_no_text(queue: Queue, observer: Engine, spoil: Any) -> None:
+    (bad,) = put(observer, queue)
+    queue.claim()
     spoil(bad, "reserved_by", "x'ff'")
-    assert queue.claim() == []
+    assert queue.cancel(bad)
     assert jobs_in(observer, queue) == {}
