@@ -88,11 +88,13 @@ class Claimer:
         match self._policy.decide(now, load):
             case ClaimJobs() as claim:
                 self._claim(now, claim, load)
-            case WaitToClaim(until, wake_at, for_pushes, known):
+            case WaitToClaim(until, wake_at, for_pushes, known, for_settlement):
                 self._waits_for_pushes = for_pushes
                 self._known_news = known
                 self._slots.wake_at(wake_at)
-                if self._slots.busy <= wake_at < load.busy:  # avoid a lost wakeup
+                self._settler.is_awaited = for_settlement
+                # Check both again, to avoid a lost wakeup.
+                if self._slots.busy <= wake_at < load.busy or (for_settlement and not self._settler.unwritten):
                     return now
                 return until if until < pacer.next_at else pacer.next_at
             case ReturnWaiting():

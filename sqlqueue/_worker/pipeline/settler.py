@@ -35,7 +35,7 @@ __all__ = ["Settler"]
 @dataclass(eq=False)
 class Settler:
     """
-    Settles ended jobs in groups. Sets `claim_wakeup` when that may have made other jobs due.
+    Settles ended jobs in groups. Sets `claim_wakeup` when that may have made other jobs due, or room for them.
     """
 
     _worker: str
@@ -53,6 +53,8 @@ class Settler:
 
     def __post_init__(self) -> None:
         self.wakeup = self._ended.wakeup
+        self.is_awaited = False
+        """The claimer waits for the next settlement."""
         self._policy = SettlePolicy()
         self._again: list[HeldJob] = []
         """Jobs whose settlement has to be tried again."""
@@ -163,7 +165,7 @@ class Settler:
         self._again = [held for held in self._again if held in resting] + self._settle(group)
         self._ended.drop(count)
         self._policy.observe(self._clock(), self._settled._replace(blocked=len(self._again)))
-        if self._has_freed_jobs:
+        if self._has_freed_jobs or self.is_awaited:
             self._claim_wakeup.set()
 
     def _settle(self, group: list[HeldJob], *, is_last_try: bool = False) -> list[HeldJob]:

@@ -148,6 +148,8 @@ class WaitToClaim:
     for_pushes: bool = False
     known: News = News.NONE
     """Only more urgent news ends the wait."""
+    for_settlement: bool = False
+    """Ended jobs take up room, so their settlement ends the wait."""
 
 
 @dataclass(slots=True)
@@ -262,7 +264,9 @@ class ClaimPolicy:
             return ClaimJobs(free, wanted - free, announced, is_poll=not is_saturated and now < self._claim_at)
         recheck_at = now + (RECHECK_FREE if free else RECHECK_BUSY)
         until = min(recheck_at, load.start_by, idle_until, claim_at)
-        return WaitToClaim(until, self._wake_at(free, prefetch), wanted > 0 and not is_saturated, polls.news)
+        for_pushes = wanted > 0 and not is_saturated
+        for_settlement = not for_pushes and busy > load.busy
+        return WaitToClaim(until, self._wake_at(free, prefetch), for_pushes, polls.news, for_settlement)
 
     def _idle_until(self, *, is_full: bool) -> float:
         """

@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import batch
-from tests.support.internals import own_database, settle_policy
+from tests.support.internals import claim_policy, own_database, settle_policy
 from tests.support.stepped import SteppedWorker
 
 JOBS = 100
@@ -42,3 +42,27 @@ def test_short_jobs_need_far_more_statements_without_the_pause(queue, monkeypatc
     with_pause = statements()
     monkeypatch.setattr(settle_policy, pause, 0)
     assert statements() > 1.5 * with_pause
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("kind", ["ordered", "limited"])
+@pytest.mark.parametrize("is_race", [False, True], ids=["while the claimer sleeps", "just before it sleeps"])
+def test_a_full_worker_claims_as_soon_as_its_gated_job_is_settled(queue, monkeypatch, kind, is_race):
+    starts = []
+    job = queue.job(name="job", max_attempts=1, limit=5 if kind == "limited" else None)(lambda: starts.append(worker.now))
+    with queue.begin() as session:
+        queue.push_many(session, [job.options(ordered_by=str(number) if kind == "ordered" else None).bind() for number in range(2)])
+    decide = claim_policy.ClaimPolicy.decide
+
+    def settle_after_the_decision(policy, now, load):
+        if load.unwritten:
+            worker.stalled.discard("settler")
+            if is_race:
+                worker.step("settler")
+        return decide(policy, now, load)
+
+    monkeypatch.setattr(claim_policy.ClaimPolicy, "decide", settle_after_the_decision)
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.stalled.add("settler")
+        worker.run_until(lambda: len(starts) == 2)
+    assert starts[1] - starts[0] < claim_policy.RECHECK_BUSY / 2
