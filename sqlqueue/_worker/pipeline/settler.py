@@ -14,6 +14,7 @@ from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
 from sqlqueue._features.waiting.gate import gated
 from sqlqueue._lifecycle.transition import FollowUp
+from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import DONE, RETURNED, Status
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._worker.outages import OutageMonitor
@@ -184,8 +185,9 @@ class Settler:
             if len(group) == 1 and self._complete_alone(group[0]):
                 results.settled.add(group[0].delivery.id)
             elif settlements := self._settlements(group):
+                holders = gated([job for job, _, _ in settlements]) if keyed else []
                 with self._outages.asking("settle"):
-                    results = self._write(settlements, self._replaceable(group), is_last_try=is_last_try)
+                    results = self._write(settlements, holders, self._replaceable(group), is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             self._emit(SettlementFailed, jobs=len(settlements or group))
             if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
@@ -265,13 +267,19 @@ class Settler:
 
     def _note(self, settlements: list[Settlement], results: Results, *, has_keys: bool) -> None:
         self._batches |= results.batches
-        freeing = len([job for job, _, _ in settlements if job.ordered_by is not None or job.limits or job.is_chained])
+        # Most jobs are plain and done, and change nothing here.
+        notable = [
+            (job, outcome)
+            for job, outcome, _ in settlements
+            if has_keys or outcome is not DONE or job.is_chained or job.has_steps
+        ]
+        freeing = len([job for job, _ in notable if job.ordered_by is not None or job.limits or job.is_chained])
         successors = len([job for job in results.successors if job.lead in (None, job.id)])
         may_have_next = results.has_woken
         has_failures = False
         has_immediate_retry = False
-        all_had_steps = len(settlements) > 1
-        for job, outcome, _ in settlements:
+        all_had_steps = len(notable) == len(settlements) > 1
+        for job, outcome in notable:
             all_had_steps = all_had_steps and job.has_steps and outcome.status is Status.DONE
             may_have_next |= job.is_chained
             has_failures |= outcome.status is Status.FAILED
@@ -290,11 +298,12 @@ class Settler:
             all_had_steps=all_had_steps,
         )
 
-    def _write(self, settlements: list[Settlement], replaceable: set[int], *, is_last_try: bool) -> Results:
+    def _write(
+        self, settlements: list[Settlement], holders: list[Delivery], replaceable: set[int], *, is_last_try: bool
+    ) -> Results:
         """
-        Settle, and take the successors of the gated jobs in the same transaction if those were quick.
+        Settle, and take the successors of the gated jobs, `holders`, in the same transaction if those were quick.
         """
-        holders = gated([job for job, _, _ in settlements])
         began = min((job.handovers_began or job.claimed_at for job in holders), default=-math.inf)
         ending = len([job for job in holders if job.lead is not None])
         request = self._intake.successor_request(len(holders), ending) if may_hand_over(self._clock(), began) else None
