@@ -435,6 +435,7 @@ def test_a_long_failed_table_is_read_by_its_indexes(queue: Queue, observer: Engi
         "the newest of a queue": lambda: queue.failed.list(queue="default"),
         "one": lambda: queue.failed.get(ids[7]),
         "retrying one": lambda: queue.failed.retry(id=ids[7]),
+        "failing it again": lambda: fail(queue),
         "forgetting one": lambda: queue.failed.forget(id=ids[8]),
     }
     for what, read in readings.items():
