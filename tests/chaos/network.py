@@ -38,6 +38,8 @@ HEALTHY_WORKERS = 2
 LINGERING = 2
 """How many vanished workers stay alive behind their proxies. Further ones are killed there, to save memory."""
 WARM_UP = 90.0
+OVERTIME = 120.0
+"""A run goes on for so long until an aimed cut has hit. A short one has few, and the healthy workers may take all their bait."""
 PUSHES_AFTER = 0.25
 UNDER_A_LEASE, OVER_A_LEASE = (1.0, LEASE * 0.6), (LEASE * 1.2, LEASE * 2)
 HISTORIES = 5
@@ -164,7 +166,7 @@ class Run:
             if host.has_vanished or host not in self.hosts:
                 host = self._start(lane)
             has_recovered = self._await_recovery(cut)
-            if time.time() > until:
+            if time.time() > until + (0 if has_hit(self.cuts) else OVERTIME):
                 return has_recovered
         return False
 
@@ -194,10 +196,14 @@ class Run:
         return False
 
 
+def has_hit(cuts):
+    return any(cut.aim not in ("random", "missed") for cut in cuts)
+
+
 def report(run, evidence):
     """Print the verdict, and return whether all is well."""
     violations = judge(evidence)
-    if all(cut.aim in ("random", "missed") for cut in evidence.cuts):
+    if not has_hit(evidence.cuts):
         violations.append(Violation("harness", "no aimed cut has met its statement"))
     return print_verdict(run, evidence, summary(evidence), violations)
 
