@@ -108,7 +108,18 @@ nav:
       - reference/tasks.md
       - reference/command-line.md
       - reference/limits.md
-      - reference/edge-cases.md
+      - Edge cases:
+          - reference/edge-cases/index.md
+          - reference/edge-cases/pushing.md
+          - reference/edge-cases/handlers.md
+          - reference/edge-cases/ordering.md
+          - reference/edge-cases/workflows.md
+          - reference/edge-cases/steps.md
+          - reference/edge-cases/schedules.md
+          - reference/edge-cases/encryption.md
+          - reference/edge-cases/relay.md
+          - reference/edge-cases/shards.md
+          - reference/edge-cases/testing.md
   - Background:
       - background/guarantees.md
       - background/claiming.md

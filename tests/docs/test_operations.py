@@ -1,0 +1,69 @@
+"""
+The settings, queries and procedures of the pages for operators work.
+"""
+
+from __future__ import annotations
+
+import configparser
+import json
+import os
+import re
+from pathlib import Path
+
+import pytest
+from alembic import command
+from alembic.config import Config
+
+from tests.docs.pages import calls_of_sqlqueue, lines, run
+from tests.support.manual import blocks
+
+
+def test_an_alembic_project_adopts_the_tables(directory: Path) -> None:
+    with open(os.devnull, "w") as nowhere:
+        config = Config("alembic.ini", stdout=nowhere)
+        command.init(config, "migrations")
+        ini = Path("alembic.ini")
+        ini.write_text(re.sub(r"^sqlalchemy\.url = .*$", "sqlalchemy.url = sqlite:///shop.db", ini.read_text(), flags=re.MULTILINE))
+        [install] = [call for call in calls_of_sqlqueue("docs/operations/migrations.md") if call == ["install", "--app", "shop:queue"]]
+        assert "to apply it, run: alembic upgrade head" in run(*install).output
+        env = Path("migrations/env.py")
+        assert "\ntarget_metadata = None\n" in env.read_text()
+        targets = "from shop import Base\ntarget_metadata = Base.metadata"
+        env.write_text(env.read_text().replace("\ntarget_metadata = None\n", f"\n{targets}\n").replace("fileConfig(", "id("))
+        command.upgrade(Config("alembic.ini", stdout=nowhere), "head")
+        command.revision(Config("alembic.ini", stdout=nowhere), "orders", autogenerate=True)
+        assert "sqlqueue" not in next(Path("migrations/versions").glob("*orders*")).read_text()
+    assert run("status", "--app", "shop:queue").output == "no jobs\n0 failed\nno workers\n"
+
+
+def test_the_settings_are_read(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    [settings] = blocks("docs/operations/workers.md", "toml")
+    (directory / "pyproject.toml").write_text(settings)
+    monkeypatch.setenv("DATABASE_URL", f"sqlite:///{directory}/elsewhere.db")
+    run("migrate")
+    assert (directory / "elsewhere.db").exists()
+    assert run("status").output == "no jobs\n0 failed\nno workers\n"
+
+
+def test_the_unit_of_systemd_is_well_formed() -> None:
+    [unit] = blocks("docs/operations/workers.md", "ini")
+    parser = configparser.ConfigParser(strict=True, interpolation=None)
+    parser.read_string(unit)
+    assert parser.sections() == ["Unit", "Service", "Install"]
+    assert parser["Service"]["KillMode"] == "mixed"
+
+
+def test_the_container_gives_the_signals_to_the_worker() -> None:
+    [image] = blocks("docs/operations/workers.md", "dockerfile")
+    assert {line.split()[0] for line in lines(image)} <= {"FROM", "WORKDIR", "COPY", "RUN", "ENV", "ENTRYPOINT", "CMD"}
+    assert 'ENTRYPOINT ["tini", "--"]' in lines(image)
+    assert any(line.startswith("RUN apt-get") and "tini" in line.split() for line in lines(image))
+    [started] = [line.removeprefix("CMD ") for line in lines(image) if line.startswith("CMD ")]
+    assert json.loads(started)[:2] == ["sqlqueue", "work"]
+
+
+def test_cron_starts_a_worker_that_is_gone_before_the_next() -> None:
+    [cron] = blocks("docs/operations/workers.md", "crontab")
+    for line in lines(cron):
+        assert len(line.split(None, 5)) == 6
+        assert int(re.findall(r"--max-time=(\d+)", line)[0]) < 60
