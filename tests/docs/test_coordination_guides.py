@@ -15,10 +15,38 @@ from tests.support.manual import blocks
 from tests.support.paths import ROOT
 
 
+def example(guide: str, text: str) -> dict[str, Any]:
+    """Run the one block of a guide that contains this text, and return the names that it defines."""
+    page = f"docs/guides/{guide}.md"
+    [code] = [code for code in blocks(page, "python") if text in code]
+    return execute(code, page)
+
+
+def test_a_tenant_runs_two_exports_at_once_and_blocks_no_other_tenant(shop: Any) -> None:
+    export = example("tenants", "def export(")["export"]
+    started = []
+
+    @shop.queue.on(events.JobProcessing)
+    def push_the_next_while_this_one_runs(event: events.JobProcessing) -> None:
+        started.append(event.id)
+        if len(started) == 1:
+            export.enqueue_now("acme", 2)
+            shop.queue.drain()
+        elif len(started) == 2:
+            pushed = [export.enqueue_now("acme", 3), export.enqueue_now("tiny", 1)]
+            shop.queue.drain()
+            ran.extend(job.id in started for job in pushed)
+
+    ran: list[bool] = []
+    export.enqueue_now("acme", 1)
+    shop.queue.drain()
+    assert (ran, len(started)) == ([False, True], 4)
+
+
 @pytest.mark.databases("postgresql")
 def test_one_worker_serves_a_schema_for_each_tenant(fresh_database: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DATABASE_URL", fresh_database.url)
-    page = execute(blocks("docs/guides/tenants.md", "python")[-1], "docs/guides/tenants.md")
+    page = example("tenants", "def use_schema(")
     tenants = [f"tenant{number}" for number in range(20)]
     with page["queue"] as queue:
         with page["engine"].begin() as connection:
