@@ -78,13 +78,27 @@ def test_the_shop_is_the_demo_to_the_letter() -> None:
         assert inspect.getsource(piece) in shop
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
-def test_the_first_lines_of_code_push_with_the_commit(shop: Any, page: str) -> None:
-    code = blocks(page, "python")[0]
-    for before_the_commit, jobs in ((code.replace("session.commit()", "session.rollback()"), 0), (code, 1)):
-        with shop.Session(shop.engine) as session:
-            execute(before_the_commit, page, {"session": session, "user": shop.Order(email="a@b"), "send_welcome": shop.send_receipt})
-            assert (session.query(shop.Order).count(), shop.queue.size("default")) == (jobs, jobs)
+@pytest.mark.parametrize(("ending", "orders"), [("commit", 1), ("rollback", 0)])
+def test_the_first_job_of_the_readme_commits_with_its_order(shop, capsys, ending, orders):
+    code = blocks("README.md", "python")[0].replace("session.commit", f"session.{ending}")
+    page = execute(code, "README.md", {"__name__": "page", "engine": shop.engine})
+    with page["queue"] as queue, shop.Session(shop.engine) as session:
+        page["place_order"](session, shop.Order(email="ann@example.com"))
+        queue.drain()
+        assert session.query(shop.Order).count() == orders
+    assert capsys.readouterr().out == "receipt for order 1\n" * orders
+
+
+def test_the_steps_of_the_readme_wait_for_their_signal(shop, capsys):
+    names = {"__name__": "page", "queue": shop.queue, "reserve_stock": print, "ship": print}
+    page = execute(blocks("README.md", "python")[1], "README.md", names)
+    page["fulfil"].enqueue_now(7)
+    shop.queue.drain()
+    assert capsys.readouterr().out == "7\n"
+    with shop.Session(shop.engine) as session:
+        page["payment_webhook"](session, 7, "card")
+    shop.queue.drain().assert_all_done()
+    assert capsys.readouterr().out == "7 card\n"
 
 
 def test_the_tutorial_works_as_it_is_typed(directory: Path) -> None:
@@ -117,7 +131,7 @@ def type_line(line: str, directory: Path) -> str:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("page", [page for page in PAGES if not all(map(is_file, blocks(page, "python")))])
+@pytest.mark.parametrize("page", [page for page in PAGES if page != "README.md" and not all(map(is_file, blocks(page, "python")))])
 def test_the_code_of_a_page_runs_and_prints_what_stands_there(
     shop: Any, directory: Path, capsys: pytest.CaptureFixture[str], page: str
 ) -> None:

@@ -260,10 +260,10 @@ def test_a_dramatiq_actor_runs_without_a_broker(follow: Callable[[str], Recipe])
 
 
 BEFORE_THE_README = """
-import celery, dramatiq
+import celery
 from shop import Order, Session, engine, queue
 
-app, session, user = celery.Celery(), Session(engine), Order(id=7)
+app, session, order = celery.Celery(), Session(engine), Order(id=7)
 
 @app.task
 def send_invoice(user_id):
@@ -273,7 +273,7 @@ def send_invoice(user_id):
 
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize(("ending", "printed"), [("commit", "invoice for 7\n"), ("rollback", "")])
-def test_the_adapters_of_the_readme_join_the_transaction(celery: Recipe, ending: str, printed: str) -> None:
+def test_the_celery_task_of_the_readme_joins_the_transaction(celery: Recipe, ending: str, printed: str) -> None:
     [code] = filter(uses_an_adapter, blocks("README.md", "python"))
     assert celery.run(f"{BEFORE_THE_README}{code.replace('session.commit', f'session.{ending}')}queue.drain()") == printed
 
