@@ -126,6 +126,11 @@ nav:
       - background/benchmarks.md
   - Contributors:
       - contributing/architecture.md
+      - contributing/driver.md
       - contributing/claims.md
+      - contributing/worker.md
+      - contributing/features.md
+      - contributing/extending.md
+      - contributing/patches.md
       - contributing/introspection.md
       - contributing/stored-values.md

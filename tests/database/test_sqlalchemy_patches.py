@@ -1,5 +1,5 @@
 """
-What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/contributing/architecture.md.
+What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/contributing/patches.md.
 """
 
 import subprocess

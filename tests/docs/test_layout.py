@@ -126,7 +126,7 @@ def test_the_migrations_folder_does_not_shadow_the_library() -> None:
 
 @pytest.mark.integration
 def test_the_private_names_of_dependencies_are_listed_with_their_tests() -> None:
-    page = (ROOT / "docs/contributing/architecture.md").read_text().split("## Private names of dependencies")[1]
+    page = (ROOT / "docs/contributing/patches.md").read_text().split("## Private names of dependencies")[1]
     listed = re.findall(r"^\| `(_\w+)` \|.*`([\w/]+/test_\w+\.py)::(test_\w+)` \|$", page, re.MULTILINE)
     assert {name for name, _, _ in listed} == private_names_of_others(modules())
     for _, file, function in listed:
@@ -134,7 +134,7 @@ def test_the_private_names_of_dependencies_are_listed_with_their_tests() -> None
 
 
 def test_the_patches_to_sqlalchemy_name_tests_that_exist() -> None:
-    page = (ROOT / "docs/contributing/architecture.md").read_text().split("## Patches to SQLAlchemy")[1].split("\n## ")[0]
+    page = (ROOT / "docs/contributing/patches.md").read_text().split("## Patches to SQLAlchemy")[1].split("\n## ")[0]
     listed = re.findall(r"`([\w/]+/test_\w+\.py)::(test_\w+)` \|$", page, re.MULTILINE)
     assert listed
     for file, function in listed:

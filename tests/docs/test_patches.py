@@ -116,5 +116,5 @@ def test_a_private_override_is_recognized():
 
 
 def test_the_architecture_page_lists_each_module_of_patches():
-    page = (ROOT / "docs/contributing/architecture.md").read_text().split("## Patches to SQLAlchemy")[1]
+    page = (ROOT / "docs/contributing/patches.md").read_text().split("## Patches to SQLAlchemy")[1]
     assert [path.name for path in PACKAGE.glob("_database/patches/[!_]*.py") if f"| `{path.name}` |" not in page] == []

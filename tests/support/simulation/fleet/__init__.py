@@ -1,3 +1,3 @@
 """
-Many workers that are mostly idle, and a trickle of jobs. See "Fleets" in the README of the model tests.
+Many workers that are mostly idle, and a trickle of jobs. See "Fleets" in tests/simulation/README.md.
 """
