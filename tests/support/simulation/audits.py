@@ -4,6 +4,7 @@ Checks that what has to happen does: several times a second, and at the end of a
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -100,7 +101,13 @@ def _check_free_slots(world: World, worker: Worker) -> None:
         waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))
         assert waited < worker.patience(job), f"W7 {job} has waited for {waited:.3f} s, while {worker} had a free slot"
         if job.changed_at == job.pushed_at >= max(idle_since, open_since + TWO_SECONDS) and worker.is_woken_by(job):
-            assert waited < AT_ONCE, f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+            assert waited < AT_ONCE or _is_due_time_hidden(world, job), f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+
+
+def _is_due_time_hidden(world: World, job: Job) -> bool:
+    """A search sees only the first row of a lane. While that is an expired lease in a grace, a delayed job has to wait for a poll."""
+    lane = [other.row for other in world.history.queued.values() if (other.queue, other.row.priority) == (job.queue, job.row.priority)]
+    return job.ready_since > job.pushed_at and any((row.reserved_until or math.inf) < job.ready_since for row in lane)
 
 
 def _check_parked(world: World) -> None:
