@@ -20,6 +20,7 @@ from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables, built_on
 
 __all__ = [
     "HOW_TO_MIGRATE",
+    "TABLES_NOT_FOUND",
     "existing_columns",
     "has_fair_keys",
     "has_v2",
@@ -35,6 +36,7 @@ __all__ = [
 
 RECHECK_SECONDS = 5.0  # saves each claim a catalog query until the tables are migrated
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
+TABLES_NOT_FOUND = "the queue's tables were not found: if you switch schemas, use Queue(schema=...)"
 
 
 def has_v2(connection: sa.Connection, tables: Tables) -> bool:
@@ -106,17 +108,22 @@ def require_v2(connection: sa.Connection, tables: Tables, feature: str) -> None:
         UnusableDatabase: the tables are older.
     """
     if not has_v2(connection, tables):
-        raise UnusableDatabase(f"{feature} needs version 2 of the tables: {HOW_TO_MIGRATE}")
+        raise _refusal(connection, tables, feature, 2)
 
 
 def require_v3(connection: sa.Connection, tables: Tables, feature: str) -> None:
     if not has_v3(connection, tables):
-        raise UnusableDatabase(f"{feature} needs version 3 of the tables: {HOW_TO_MIGRATE}")
+        raise _refusal(connection, tables, feature, 3)
 
 
 def require_v4(connection: sa.Connection, tables: Tables, feature: str) -> None:
     if not has_v4(connection, tables):
-        raise UnusableDatabase(f"{feature} needs version 4 of the tables: {HOW_TO_MIGRATE}")
+        raise _refusal(connection, tables, feature, 4)
+
+
+def _refusal(connection: sa.Connection, tables: Tables, feature: str, version: int) -> UnusableDatabase:
+    text = f"{feature} needs version {version} of the tables: {HOW_TO_MIGRATE}"
+    return UnusableDatabase(text if has_column(connection, tables.jobs, "id") else f"{TABLES_NOT_FOUND}. {text}")
 
 
 def missing_job_columns(connection: sa.Connection, tables: Tables) -> tuple[str, ...]:

@@ -14,9 +14,10 @@ from functools import partial
 from typing import TypeAlias, TypeVar
 
 import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session
 
-from sqlqueue._database import database_of, failover_during, is_temporary
+from sqlqueue._database import ErrorKind, database_of, failover_during, is_temporary, kind_of
 from sqlqueue._database.connections.addresses import Likeness
 from sqlqueue._database.connections.sessions import producer_connection
 from sqlqueue._database.dialects.orphans import mark, unmark
@@ -25,6 +26,7 @@ from sqlqueue._database.heartbeats import overdue_workers
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.shards import has_row, leads_elsewhere
+from sqlqueue._database.versions import TABLES_NOT_FOUND
 from sqlqueue._driver.own_row import lock_deliveries, lock_delivery
 from sqlqueue._driver.states import was_claimed_with
 from sqlqueue._execution.async_handlers.greenlets import await_only, can_await
@@ -58,6 +60,10 @@ YIELD_EVERY = 0.5
 YIELD_SECONDS = 0.11  # SQLite retries a busy lock every 0.1 s
 ENDED_BY_HANDLER = "sqlqueue_ended_by_handler"
 """An attribute of a handler's session: whether the handler has committed or rolled back by itself."""
+REMEDIES = {
+    ErrorKind.REFUSED: "no access to the queue's tables: if you set a role, flush and reset it afterwards",
+    ErrorKind.MISSING_TABLES: TABLES_NOT_FOUND,
+}
 
 
 def run_in_session(
@@ -95,7 +101,12 @@ def run_in_session(
         if run.connected is not None:
             run.connected.set()
         result = work(opened)
-        complete(transaction.flush())
+        connection = transaction.flush()
+        try:
+            complete(connection)
+        except DBAPIError as error:
+            _add_remedy(error)
+            raise
         # This stays true after the COMMIT, so that a renewal that finds no row does not mark the job as lost.
         run.held.has_lock = lambda: True
         run.held.is_committing = True
@@ -134,7 +145,11 @@ def run_step_in_session(
     def commit(connection: sa.Connection) -> None:
         dialect = database_of(connection.dialect)
         with dialect.writing(connection), dialect.avoiding_scans(connection):
-            record(connection, result)
+            try:
+                record(connection, result)
+            except DBAPIError as error:
+                _add_remedy(error)
+                raise
         transaction.commit()
 
     try:
@@ -218,7 +233,11 @@ class _Transaction:
             raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
         connection = self.flush()
         with database_of(connection.dialect).avoiding_scans(connection):
-            operation(connection, self._tables)
+            try:
+                operation(connection, self._tables)
+            except DBAPIError as error:
+                _add_remedy(error)
+                raise
         if self._is_marked:
             unmark(connection)  # the next page may get another connection
         self._is_between_pages = True  # the checkpoint has extended the lease
@@ -262,6 +281,14 @@ class _Transaction:
         self._transaction: object = self._session.get_transaction()
         if isinstance(self._session, Session):
             vars(self._session)[ENDED_BY_HANDLER] = False
+
+
+def _add_remedy(error: DBAPIError) -> None:
+    """
+    Explain the failure of one of our statements, which run with whatever role and search path the handler has set.
+    """
+    if remedy := REMEDIES.get(kind_of(error)):
+        error.add_detail(remedy)
 
 
 def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transaction | None) -> None:
