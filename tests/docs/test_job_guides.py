@@ -4,15 +4,211 @@ The guides to pushes and handlers do what they say.
 
 from __future__ import annotations
 
+import asyncio
+import os
+import shlex
+import sys
+from importlib import import_module
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock, Mock
+from uuid import UUID
 
 import pytest
+from sqlalchemy.orm import Session
 
-from tests.docs.pages import execute, is_file, run_page
+from sqlqueue.testing import Clock, worker_dies
+from tests.docs.pages import calls_of_sqlqueue, execute, run
 from tests.support.encryption import dump, key
 from tests.support.manual import blocks
 from tests.support.nested_pytest import run_pytest
+from tests.support.paths import ROOT
+from tests.support.startup import python_path
+from tests.support.startup.preloaded import run_python
+
+
+@pytest.fixture
+def queue(shop: Any) -> Any:
+    """The queue of a shop with one order."""
+    with shop.queue.begin() as session:
+        session.add(shop.Order(email="Ann@example.com"))
+    return shop.queue
+
+
+def block(guide: str, text: str, language: str = "python") -> str:
+    """The one block of a guide that contains a text."""
+    [code] = [code for code in blocks(f"docs/guides/{guide}.md", language) if text in code]
+    return code
+
+
+def example(guide: str, text: str, names: dict[str, Any] | None = None) -> dict[str, Any]:
+    """Run one block by itself, as a reader who copies it does."""
+    return execute(block(guide, text), guide, names)
+
+
+def save(code: str) -> None:
+    Path(code.split("\n", maxsplit=1)[0].removeprefix("# ")).write_text(code)
+
+
+def receipts(shop: Any) -> int:
+    with shop.Session(shop.engine) as session:
+        return sum(order.receipts for order in session.query(shop.Order))
+
+
+@pytest.mark.parametrize(
+    ("guide", "text", "now", "in_an_hour"),
+    [
+        ("pushing", "the order gets its id", 1, 1),
+        ("pushing", "priority=", 0, 1),
+        ("pushing", "push_many", 4, 4),
+        ("pushing", "current_session", 2, 2),
+        ("pushing", "queue.delete", 0, 0),
+        ("unique", "max_delay", 0, 1),
+        ("unique", "latest", 1, 1),
+        ("transactional", "sa.Connection", 1, 1),
+    ],
+)
+def test_an_example_sends_its_receipts(shop, queue, guide, text, now, in_an_hour):
+    example(guide, text)
+    queue.drain()
+    assert receipts(shop) == now
+    Clock(queue).advance(hours=1)
+    queue.drain()
+    assert receipts(shop) == in_an_hour
+    assert not queue.size("default")
+
+
+@pytest.mark.parametrize(
+    ("guide", "job", "arguments", "status"),
+    [
+        ("handlers", "import_rows", [3], "done"),
+        ("handlers", "hang", [], "retrying"),
+        ("retries", "check_response", [200], "done"),
+        ("retries", "check_response", [400], "failed"),
+        ("retries", "check_response", [429], "retrying"),
+        ("retries", "collect_payment", ["open"], "done"),
+        ("retries", "collect_payment", ["paid"], "discarded"),
+        ("retries", "collect_payment", ["declined"], "failed"),
+        ("retries", "collect_payment", ["pending"], "released"),
+        ("isolated", "add_up", [10], "done"),
+        ("chunked", "index_pages", ["/"], "done"),
+    ],
+)
+def test_a_job_ends_as_its_guide_says(queue, guide, job, arguments, status):
+    example(guide, f"def {job}(")[job].enqueue_now(*arguments)
+    assert queue.drain().counts == {status: 1}
+
+
+def test_a_secret_is_redacted(queue):
+    pushed = example("pushing", "save_card")["save_card"].enqueue_now("s3cret")
+    assert queue.lookup(pushed.id).arguments == {"card": "(sensitive)"}
+
+
+def test_each_attempt_has_the_same_idempotency_key(queue, capsys):
+    example("handlers", "uuid4")
+    with worker_dies(queue):
+        queue.drain()
+    Clock(queue).advance(minutes=2)
+    queue.drain().assert_all_done()
+    first, second = capsys.readouterr().out.splitlines()
+    assert first == second
+    assert UUID(first.split()[1])
+
+
+def test_the_lifespan_opens_the_client(shop, monkeypatch):
+    monkeypatch.setitem(sys.modules, "httpx", MagicMock())
+    names = example("handlers", "lifespan")
+    with names["queue"] as queue:
+
+        @queue.job(name="fetch")
+        async def fetch():
+            assert "http" in names["clients"]
+
+        fetch.enqueue_now()
+        queue.drain().assert_all_done()
+
+
+@pytest.mark.parametrize(("lost", "printed"), [(False, "/\n"), (True, "")])
+def test_a_lost_job_stops(queue, capsys, lost, printed):
+    example("handlers", "crawl")["crawl"].function(Mock(lost=lost), ["/"])
+    assert capsys.readouterr().out == printed
+
+
+def test_a_job_runs_under_its_old_name(queue):
+    with queue.begin() as session:
+        queue.push_named(session, "shop.remind", {"order_id": 1})
+    example("handlers", "aliases")
+    queue.drain().assert_all_done()
+
+
+def test_a_job_backs_off_fails_and_is_retried(queue, monkeypatch):
+    pushed = example("retries", "call_bank")["call_bank"].enqueue_now()
+    for seconds in (10, 60, 600):
+        assert queue.drain().counts == {"retrying": 1}
+        Clock(queue).advance(seconds=seconds)
+    assert queue.drain().counts == {"failed": 1}
+    export, *commands = block("retries", "failed retry", "sh").replace("42", str(pushed.id)).splitlines()
+    monkeypatch.setenv(*export.removeprefix("export ").split("="))
+    for command in commands:
+        run(*shlex.split(command, comments=True)[1:])
+    assert queue.drain().counts == {"retrying": 1}
+
+
+def test_a_failure_pushes_the_apology(queue):
+    example("retries", "apologize")["charge"].options(deadline=60).enqueue_now(1)
+    Clock(queue).advance(minutes=2)
+    assert [run.name for run in queue.drain() if run.status == "done"] == ["apologize"]
+
+
+def test_a_late_job_is_discarded(queue):
+    pushed = example("retries", "on_deadline")["send_login_code"].enqueue_now()
+    Clock(queue).advance(minutes=6)
+    assert not queue.drain().counts
+    assert queue.lookup(pushed.id) is None
+
+
+@pytest.mark.parametrize("attempts", [1, 5])
+def test_a_payout_does_not_run_again_after_a_crash(queue, attempts):
+    pushed = example("retries", "pay_out")["pay_out"].options(max_attempts=attempts).enqueue_now()
+    with worker_dies(queue):
+        queue.drain()
+    Clock(queue).advance(minutes=2)
+    queue.drain()
+    assert queue.failed.get(pushed.id).reason == "worker_lost"
+
+
+def test_a_job_is_cancelled(queue):
+    names = example("results", "def write_invoice")
+    example("results", "queue.cancel", names)
+    assert queue.failed.get(names["unwanted"].id).reason == "cancelled"
+
+
+def test_a_push_during_a_run_is_not_dropped(shop, queue):
+    example("unique", "unique_until")
+    example("unique", "unique_until")
+    with worker_dies(queue):  # leaves the job running
+        queue.drain()
+    example("unique", "unique_until")
+    assert queue.drain().counts == {"done": 1}
+
+
+def test_steady_pushes_delay_a_debounced_job_for_ten_minutes(queue):
+    runs = []
+    for _ in range(14):
+        example("unique", "max_delay")
+        Clock(queue).advance(seconds=43)
+        runs.append(len(queue.drain()))
+    assert runs == [0] * 13 + [1]
+
+
+@pytest.mark.parametrize(("text", "expected"), [("unique_for", [1, 0, 1]), ("queue.once", [1, 0, 0])])
+def test_a_key_outlasts_its_job(queue, text, expected):
+    runs = []
+    for _ in expected:
+        example("unique", text)
+        runs.append(len(queue.drain()))
+        Clock(queue).advance(minutes=40)
+    assert runs == expected
 
 
 def test_the_page_about_encryption_encrypts(shop, monkeypatch):
@@ -26,36 +222,97 @@ def test_the_page_about_encryption_encrypts(shop, monkeypatch):
         assert [run.status for run in queue.drain()] == ["done"]
 
 
-def test_a_payment_ends_as_the_page_about_failures_says(shop: Any) -> None:
-    names = execute(blocks("docs/guides/retries.md", "python")[0], "docs/guides/retries.md")
-    with shop.queue.begin() as session:
-        for order in (1, 0, -1):
-            names["collect_payment"].push(session, order)
-    assert [run.status for run in shop.queue.drain()] == ["done", "failed", "discarded"]
-    names["bank"]["is open"] = False
-    with shop.queue.begin() as session:
-        names["collect_payment"].push(session, 1)
-    assert shop.queue.drain().counts == {"released": 1}
+def test_a_job_is_encrypted_and_its_key_rotated(queue, shop, monkeypatch):
+    save(block("encryption", "# calendars.py"))
+    with queue.begin() as session:
+        queue.push_named(session, "calendars.sync_calendar", {"user_id": 7, "token": "s3cret"})
+    monkeypatch.setenv("DATABASE_URL", str(shop.engine.url))
+    [command] = calls_of_sqlqueue("docs/guides/encryption.md")
+    assert shlex.split(block("encryption", "$NEW", "sh")) == ["QUEUE_KEYS=$NEW,$OLD", "sqlqueue", *command]
+    for keys in (key(1), f"{key(2)},{key(1)}"):
+        monkeypatch.setenv("QUEUE_KEYS", keys)
+        run(*command)
+        sys.modules.pop("calendars").queue.close()
+        with queue.begin() as session:
+            assert "s3cret" not in dump(session.connection(), queue)
+    monkeypatch.setenv("QUEUE_KEYS", key(2))
+    with example("encryption", "# calendars.py", {"__name__": "calendars"})["queue"] as rotated:
+        rotated.drain().assert_all_done()
 
 
-def test_transactional_handlers_write_as_their_page_says(shop: Any, directory: Path) -> None:
-    run_page("docs/guides/transactional.md", shop, directory)
-    with shop.Session(shop.engine) as session:
-        assert session.get(shop.Order, 1).receipts == 1, "set to 0, then counted"
+def test_the_worker_commits_for_a_transactional_handler(shop, queue):
+    shop.send_receipt.function(1)
+    example("transactional", "cancel_receipt")
+    queue.drain().assert_all_done()
+    assert receipts(shop) == 0
 
 
-def test_an_async_handler_writes_as_its_page_says(shop):
-    with shop.Session(shop.engine) as session, session.begin():
-        session.add(shop.Order(email="ann@example.com"))
-    execute(blocks("docs/guides/asyncio.md", "python")[0], "docs/guides/asyncio.md")
-    with shop.Session(shop.engine) as session:
-        assert session.get(shop.Order, 1).receipts == 1
+def test_a_handler_gets_a_session_of_the_factory(shop):
+    with example("transactional", "autoflush")["queue"] as queue:
+
+        @queue.job(name="check")
+        def check(session: Session):
+            assert not session.autoflush
+
+        check.enqueue_now()
+        queue.drain().assert_all_done()
+
+
+def test_an_async_handler_writes_as_its_page_says(shop, queue):
+    names = example("asyncio", "async def main")
+    assert receipts(shop) == 1
+    example("asyncio", "to_thread", names)
+    with names["queue"]:
+        assert asyncio.run(names["count_jobs"]()) == 0
+    assert example("asyncio", "pool_size")["engine"].pool.size() == 20
+
+
+def test_a_chunk_commits_its_writes(shop, queue):
+    job = example("chunked", "count_receipts")["count_receipts"]
+    job.enqueue_now(1)
+    job.enqueue_now(1)
+    queue.drain().assert_all_done()
+    assert receipts(shop) == 2
+
+
+def test_an_outage_releases_a_chunk(queue):
+    names = example("chunked", "index_pages")
+    names["print"] = Mock(side_effect=ConnectionError)
+    for page in "ab":
+        names["index_pages"].enqueue_now(page)
+    assert queue.drain().counts == {"released": 2}
+
+
+def test_a_backfill_resumes(shop, queue):
+    save(block("long-jobs", "# jobs.py"))
+    assert example("long-jobs", "stopping=True")["runs"].counts == {"released": 1, "done": 1}
+    with queue.begin() as session:
+        assert session.get(shop.Order, 1).email == "ann@example.com"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "arguments",
+    [["embedded.py"], *(["-m", "sqlqueue", *call, "--max-jobs=1"] for call in calls_of_sqlqueue("docs/guides/isolated.md"))],
+)
+def test_a_runaway_regex_is_stopped(queue, directory, arguments):
+    if "--fork" in arguments and sys.platform != "linux":
+        pytest.skip("--fork needs Linux")
+    save(block("isolated", "# jobs.py"))
+    save(block("isolated", "# embedded.py").replace("Worker(queue)", "Worker(queue, max_jobs=1)"))
+    pushed = import_module("jobs").search.options(max_attempts=1).enqueue_now("(a+)+$", "a" * 99 + "!")
+    done = run_python(*arguments, cwd=directory, env=os.environ | {"PYTHONPATH": python_path(ROOT)})
+    assert done.returncode == 0, done.stderr
+    assert queue.failed.get(pushed.id).reason == "timed_out"
 
 
 @pytest.mark.integration
-def test_the_tests_of_the_page_about_testing_pass(directory: Path) -> None:
-    conftest, tests = filter(is_file, blocks("docs/guides/testing.md", "python"))
-    (directory / "conftest.py").write_text(conftest)
-    (directory / "test_shop.py").write_text(tests)
-    printed = run_pytest(directory)
-    assert f"{tests.count('def test_')} passed" in printed, printed
+@pytest.mark.parametrize("rolls_back", [False, True])
+def test_the_tests_of_the_page_about_testing_pass(directory: Path, rolls_back: bool) -> None:
+    *tests, own_conftest, own_test = blocks("docs/guides/testing.md", "python")
+    [conftest] = [code for code in blocks("docs/tutorial.md", "python") if code.startswith("# conftest.py")]
+    files = [own_conftest, own_test] if rolls_back else [conftest, *tests]
+    for code in files:
+        save(code)
+    printed = run_pytest(directory, "-p", "asyncio", "-o", "asyncio_default_fixture_loop_scope=function")
+    assert f" {len(files) - 1} passed in " in printed, printed

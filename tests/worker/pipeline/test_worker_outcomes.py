@@ -252,7 +252,7 @@ def test_a_job_that_this_worker_does_not_know_is_named_and_retried(queue: Queue,
 
 
 def test_the_attempts_of_a_job_that_nobody_knows_last_for_75_seconds() -> None:
-    """As docs/guides/handlers.md says to who plans a rolling deploy; a quarter more or less by chance."""
+    """As docs/operations/workers.md says to who plans a rolling deploy; a quarter more or less by chance."""
     delays = [backoff_of(Queue(), "not.deployed.yet", attempt) for attempt in range(1, DEFAULT_ATTEMPTS)]
     assert 0.75 * 75 <= sum(delays) <= 1.25 * 75
 
