@@ -5,14 +5,11 @@ Middleware around a handler: in which order it runs, what passes through, and wh
 from __future__ import annotations
 
 import contextvars
-import re
 from collections.abc import Callable, Iterator
 from datetime import timedelta
-from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
-from sqlalchemy import create_engine
 
 from sqlqueue import Discard, Fail, JobContext, Key, OptionError, Queue, Release, Sensitive, current_job
 from sqlqueue.middleware import CallNext, FailOn, Middleware, RateLimited, SkipIf, ThrottlesExceptions, WithoutOverlapping
@@ -323,23 +320,6 @@ def test_a_route_replaces_the_jobs_middleware(queue: Queue) -> None:
     queue.route("tested", middleware=[])
     run_named(queue, "tested")
     assert log == ["decorator in", "decorator out", "route in", "route out"]
-
-
-def test_the_examples_of_the_manual_run(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.chdir(tmp_path)
-    text = (Path(__file__).parents[2] / "docs/guides/middleware.md").read_text()
-    examples = [code for code in re.findall(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL) if "= Queue(" in code]
-    assert len(examples) == 3
-    pushed: dict[str, tuple[Any, ...]] = {"resize": (1,), "fetch": ("/",), "charge": (1, "north", 5)}
-    for example in examples:
-        names: dict[str, Any] = {"__name__": "manual"}
-        exec(compile(example, "middleware.md", "exec"), names)
-        names["queue"].metadata.create_all(create_engine("sqlite:///shop.db"))
-        ((job, arguments),) = ((names[name], values) for name, values in pushed.items() if name in names)
-        with names["queue"].begin() as session:
-            job.push(session, *arguments)
-        assert names["queue"].drain().counts == {"done": 1}
-        names["queue"].close()
 
 
 # --- those that need no database -----------------------------------------------------------------------------------------

@@ -19,11 +19,52 @@ from tests.support.steps import SERVERS, count, send, statuses
 def from_guide(queue, job):
     """The names that the example with this job defines."""
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/steps.md").read_text(), re.DOTALL)
-    (code,) = [example for example in examples if f'@queue.job(name="{job}"' in example]
+    (code,) = [example for example in examples if f"def {job}(" in example]
     names = {"queue": queue, "JobContext": JobContext, "Session": Session, "SignalTimeout": SignalTimeout, "timedelta": timedelta}
     names["__name__"] = "guide"
     exec(code, names)
     return names
+
+
+def test_a_poll_ends_when_the_export_is_ready(shop, clock):
+    names = from_guide(shop, "await_export")
+    answers = iter([False, True])
+    names["is_ready"] = lambda export_id: next(answers)
+    names["await_export"].enqueue_now(1)
+    assert statuses(shop.drain()) == ["released"]
+    clock.advance(minutes=1)
+    assert statuses(shop.drain()) == ["done"]
+
+
+def test_a_trip_cancels_its_flight_after_five_attempts_at_the_hotel(shop, clock):
+    calls = []
+
+    def book(part: str, trip_id: int) -> str:
+        calls.append(part)
+        if part == "hotel":
+            raise ConnectionError
+        return part
+
+    names = from_guide(shop, "book_trip")
+    names.update(book=book, cancel=lambda booking: calls.append(f"cancel {booking}"))
+    names["book_trip"].enqueue_now(1)
+    for _ in range(4):
+        shop.drain()
+        clock.advance(days=1)
+    assert statuses(shop.drain()) == ["failed"]
+    assert calls == ["flight", *["hotel"] * 5, "cancel flight"]
+
+
+@pytest.mark.parametrize(("job", "printed"), [("compare", "[7, 12]"), ("crawl", "['page 0', 'page 1', 'page 2']")])
+def test_children_and_steps_at_once_return_their_results_in_order(shop, capsys, job, printed):
+    async def fetch(number: int) -> str:
+        return f"page {number}"
+
+    names = from_guide(shop, job)
+    names["fetch"] = fetch
+    names[job].enqueue_now()
+    shop.drain()
+    assert capsys.readouterr().out == f"{printed}\n"
 
 
 class Chat:
