@@ -74,6 +74,7 @@ class Metrics:
 
     def __init__(self, queue: Queue, registry: CollectorRegistry | None = None) -> None:
         self.registry: CollectorRegistry = registry or CollectorRegistry()
+        """The registry that holds the metrics."""
         parts = parts_of(queue)
         shards = parts.shards or ({} if parts.database.shard is None else {parts.database.shard: queue})
         label = ["shard"] if shards else []

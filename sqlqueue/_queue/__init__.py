@@ -83,7 +83,8 @@ class Queue(
     to know the database. Name it here, or later with `configure`.
 
     Args:
-        engine: a database URL, an Engine or an AsyncEngine.
+        engine: a database URL, an Engine or an AsyncEngine. The URL may be a URL or secret object of pydantic or
+            Starlette.
         imports: modules that register jobs. They are imported at the start of a worker, and before the first `publish`.
         metadata: the MetaData to add the tables to, for instance `Base.metadata`.
         prefix: the prefix of the table names.
@@ -172,6 +173,7 @@ class Queue(
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
         self.headers: Headers = self._pusher.headers
+        """Adds headers to each push: see `queue.headers.fill`."""
         self._parts = QueueParts(
             self._database,
             self._registry,

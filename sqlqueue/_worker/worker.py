@@ -70,8 +70,11 @@ class Summary:
     """
 
     reason: str
+    """Why it stopped."""
     seconds: float
+    """How long it ran."""
     counts: Counter[str] = field(default_factory=Counter)
+    """How many runs ended with each status, such as `"done"`."""
 
     def __str__(self) -> str:
         parts = [f"{self.counts[status]} {status}" for status in Status if self.counts[status] or status == Status.DONE]

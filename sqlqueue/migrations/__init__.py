@@ -24,7 +24,7 @@ __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_v
 
 STEPS = (v1, v2, v3, v4)
 VERSION = len(STEPS)
-"""The newest version, which `_database/schema.py` describes."""
+"""The number of the newest version of the tables."""
 
 
 def upgrade(

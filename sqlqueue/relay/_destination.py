@@ -48,9 +48,13 @@ class Receipts:
 
     def __init__(self) -> None:
         self.confirmed: set[Message] = set()
+        """The messages that the broker has stored."""
         self.refused: dict[Message, str] = {}
+        """The reason for each refused message."""
         self.postponed: dict[Message, str] = {}
+        """The reason for each postponed message."""
         self.fail_after: dict[Message, float] = {}
+        """The `fail_after` of the postponed messages that have one, in seconds."""
 
     def __contains__(self, message: Message) -> bool:
         return message in self.confirmed or message in self.refused or message in self.postponed

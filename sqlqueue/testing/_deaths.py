@@ -26,6 +26,7 @@ class Death:
 
     def __init__(self, queue: Queue, at: Stage, name: str | None) -> None:
         self.at = at
+        """When the worker dies, as given to `worker_dies`."""
         self.died: bool = False
         """The worker has died."""
         self._queue = queue

@@ -51,27 +51,29 @@ class FailedFilters(TypedDict, total=False):
     """
 
     queue: str | None
+    """Only jobs of this queue."""
     name: str | None
+    """Only jobs with this name."""
     reason: Reason | str | None
+    """Only jobs that failed for this `Reason`."""
     since: datetime | None
     """It failed at this time or later. With a time zone."""
     before: datetime | None
-    """It failed earlier."""
+    """It failed before this time. With a time zone."""
     error: str | None
     """A part of the error's class or message."""
     error_class: str | None
     """Exactly this class. An empty string for jobs without one."""
     fair_by: str | None
+    """Only jobs with this fair key."""
 
 
 class FailedJobs:
     """
     Read, retry and forget failed jobs.
 
-    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and
-    `fair_by`. A job must match all that are given. The times are datetimes with a time zone. `error` is a part of the
-    error's class or message, and `error_class` the whole class. An `id` is the one that the push returned. Methods take
-    one or several. `retry` and `forget` leave the jobs that fail after the call has begun.
+    All methods but `get` take the same filters, and a job must match all that are given. An `id` is the one that the
+    push returned. `retry` and `forget` take one id or several, and leave the jobs that fail after the call has begun.
     """
 
     def __init__(

@@ -35,15 +35,15 @@ class Headers(HeadersNames):
         ```python
         tenant = ContextVar("tenant", default="")
 
-        @queue.headers.fill
-        def add_tenant(name: str) -> dict[str, str]:
-            return {"tenant": tenant.get()}
-
         def as_tenant(context: JobContext) -> Iterator[None]:
             tenant.set(context.headers.get("tenant", ""))
             yield
 
         queue = Queue(middleware=[as_tenant])
+
+        @queue.headers.fill
+        def add_tenant(name: str) -> dict[str, str]:
+            return {"tenant": tenant.get()}
         ```
     """
 

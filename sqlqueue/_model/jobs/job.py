@@ -207,7 +207,9 @@ class Job(Generic[P, R_co]):
         self, pusher: PushTarget, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions
     ) -> None:
         self.name = name
+        """The name of the job in the database."""
         self.function = function
+        """The function that was registered."""
         self.signature: Signature = self._signature_type(function, context_type=JobContext)
         self.code = code
         self.decorated = row

@@ -200,6 +200,7 @@ class JobContext(_StepMethods):
     name: str
     queue: str
     attempt: int
+    """The number of this attempt, starting at 1."""
     max_attempts: int
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     deadline: datetime | None = None
@@ -662,6 +663,9 @@ def _is_on_event_loop() -> bool:
 
 
 CallNext: TypeAlias = Callable[[], Any]
+"""
+The type of a middleware's `call_next` argument, which runs the inner middleware and the handler.
+"""
 Layer: TypeAlias = Callable[[JobContext, CallNext], Any]
 """
 Runs around a handler.
@@ -670,7 +674,7 @@ Runs around a handler.
 """
 Middleware: TypeAlias = Layer | Callable[[JobContext], Iterator[None]]
 """
-A layer; or a generator function that yields once, where the handler runs.
+A callable `(context, call_next)`, or a generator function of the context that yields once, where the handler runs.
 """
 
 _current: contextvars.ContextVar[JobContext | HandlerRun | None] = contextvars.ContextVar(
