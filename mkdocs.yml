@@ -14,25 +14,6 @@ theme:
 extra_css: [site.css]
 plugins:
   - search
-  - mkdocstrings:
-      handlers:
-        python:
-          options:
-            docstring_section_style: list
-            docstring_style: google
-            docstring_options: {warn_missing_types: false, warn_unknown_params: false}
-            filters: ["!^_"]
-            heading_level: 3
-            inherited_members: false
-            members_order: source
-            separate_signature: true
-            show_overloads: false
-            show_root_heading: true
-            show_root_full_path: false
-            show_root_members_full_path: false
-            show_signature_annotations: true
-            show_source: false
-            show_symbol_type_toc: true
 markdown_extensions:
   - admonition
   - attr_list
@@ -107,6 +88,7 @@ nav:
       - reference/integrations.md
       - reference/tasks.md
       - reference/command-line.md
+      - reference/tables.md
       - reference/limits.md
       - Edge cases:
           - reference/edge-cases/index.md

@@ -24,8 +24,10 @@ MEMBERS = {name for name in dir(Queue()) if not name.startswith("_")}
 
 
 def test_the_reference_lists_every_member():
-    listed = (ROOT / "docs/reference/queue.md").read_text().split("members: [")[1].split("]")[0]
-    assert set(re.findall(r"\w+", listed)) == MEMBERS - {"headers"}
+    page = (ROOT / "docs/reference/queue.md").read_text()
+    methods = re.findall(r"^### `queue\.(\w+)\(\)`$", page, re.MULTILINE)
+    attributes = re.findall(r"^- `(\w+)`", page.split("**Attributes:**")[1].split("\n#")[0], re.MULTILINE)
+    assert {*methods, *attributes} == MEMBERS
 
 
 def test_annotations_can_be_resolved():
