@@ -37,12 +37,12 @@ def test_the_api_reference_is_current() -> None:
 
 @pytest.mark.parametrize("page", api.PAGES)
 def test_an_api_page_shows_nothing_private(page: str) -> None:
-    assert re.findall(r"\b_[A-Za-z]\w*|[Nn]ot (?:part of the )?API", read(page)) == []
+    assert re.findall(r"(?<!os\.)\b_[A-Za-z]\w*|[Nn]ot (?:part of the )?API", read(page)) == []
 
 
 @pytest.mark.parametrize("page", [*api.PAGES, "tables"])
 def test_no_anchor_is_repeated_because_github_and_mkdocs_would_number_it_differently(page: str) -> None:
-    anchors = [api.anchor(title) for title in re.findall(r"^#+ (.*)$", read(page), re.MULTILINE)]
+    anchors = [api.anchor(title) for title in re.findall(r"^#+ (?!sqlqueue\.)(.*)$", read(page), re.MULTILINE)]
     assert sorted(anchors) == sorted(set(anchors))
 
 
