@@ -13,9 +13,13 @@ from pathlib import Path
 import pytest
 from alembic import command
 from alembic.config import Config
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
 
+from sqlqueue import migrations
 from tests.docs.pages import calls_of_sqlqueue, lines, run
 from tests.support.manual import blocks
+from tests.support.workers import eventually, working
 
 
 def test_an_alembic_project_adopts_the_tables(directory: Path) -> None:
@@ -34,6 +38,26 @@ def test_an_alembic_project_adopts_the_tables(directory: Path) -> None:
         command.revision(Config("alembic.ini", stdout=nowhere), "orders", autogenerate=True)
         assert "sqlqueue" not in next(Path("migrations/versions").glob("*orders*")).read_text()
     assert run("status", "--app", "shop:queue").output == "no jobs\n0 failed\nno workers\n"
+
+
+@pytest.mark.parametrize("version", range(1, migrations.VERSION + 1))
+def test_the_upgrade_keeps_a_job_and_satisfies_the_doctor(directory: Path, version: int) -> None:
+    """tests/compatibility runs the same migration on what each release has stored, including 0.1."""
+    import shop  # type: ignore[import-not-found]
+
+    with shop.engine.begin() as connection:
+        connection.exec_driver_sql("PRAGMA journal_mode=WAL")
+        shop.Order.__table__.create(connection)
+        migrations.upgrade(Operations(MigrationContext.configure(connection)), version)
+    with shop.queue.begin() as session:
+        shop.place_order(session, "ann@example.com")
+    migrate, doctor = calls_of_sqlqueue("docs/operations/upgrading.md")
+    assert f"version {migrations.VERSION}" in run(*migrate).output
+    with working(shop.queue):
+        eventually(lambda: shop.queue.workers() and shop.queue.size("default") == 0)
+        run(*doctor)
+    with shop.Session(shop.engine) as session:
+        assert session.query(shop.Order.receipts).scalar() == 1
 
 
 def test_the_settings_are_read(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -81,6 +81,9 @@ def test_the_query_for_retries_leaves_out_jobs_that_wait_for_something_else(obse
     assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [1] * 5
     assert [queue.lookup(id).state for id in (*suspended, retrying, blocked)] == [*["delayed"] * 3, "retrying", "blocked"]
     with observer.connect() as connection:
+        if observer.dialect.name == "postgresql":
+            connection.detach()  # so that no other test gets the time zone
+            connection.exec_driver_sql("SET TIME ZONE -8")  # the query's date is read in this zone
         assert [row.id for row in connection.exec_driver_sql(QUERIES[1])] == [retrying]
 
 
