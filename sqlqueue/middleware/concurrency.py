@@ -92,7 +92,7 @@ class WithoutOverlapping(ConcurrencyLimit):
 
     def __init__(
         self,
-        key: str | Callable[[JobContext], str | int] | Key | None = None,
+        key: str | Callable[[JobContext], str | int | Key] | Key | None = None,
         expire_after: float | timedelta | None = None,
         release_after: float | timedelta | None = None,
     ) -> None:

@@ -56,7 +56,7 @@ class ThrottlesExceptions(Throttling):
         self,
         limit: int,
         per: float | timedelta,
-        key: str | Callable[[JobContext], str | int] | Key | None = None,
+        key: str | Callable[[JobContext], str | int | Key] | Key | None = None,
         *,
         pause: float | timedelta | None = None,
         on: type[Exception] | tuple[type[Exception], ...] = Exception,

@@ -34,7 +34,7 @@ __all__ = [
     "released_in_trouble",
 ]
 
-AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
+AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int | Key]"
 MAX_COUNT = 1_000_000
 
 

@@ -58,7 +58,7 @@ class RateLimited(Throttling):
         self,
         limit: int,
         per: float | timedelta,
-        key: str | Callable[[JobContext], str | int] | Key | None = None,
+        key: str | Callable[[JobContext], str | int | Key] | Key | None = None,
         *,
         burst: int = 1,
     ) -> None:

@@ -268,7 +268,7 @@ def _takes(function: Callable[..., Any], arguments: int) -> bool:
     return True
 
 
-def check_key(value: object, name: str) -> str | Key | Callable[[JobContext], str | int]:
+def check_key(value: object, name: str) -> str | Key | Callable[[JobContext], str | int | Key]:
     """
     Return a string, `Key(…)` or callable, or raise `OptionError`.
     """
@@ -380,7 +380,7 @@ class HandlerOptions:
     middleware: tuple[Layer, ...] | None = _option(check_middleware)
     keep: float | None = _option(seconds)
     limit: int | None = _option(partial(check_integer, most=MAX_LIMIT))
-    limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(check_key)
+    limit_key: str | Key | Callable[[JobContext], str | int | Key] | None = _option(check_key)
     sensitive: tuple[str, ...] | None = _option(_check_parameters)
     on_deadline: Literal["fail", "discard"] | None = _option(_choice("fail", "discard"))
 
@@ -429,7 +429,7 @@ class JobOptionValues(PushOptionValues, total=False):
     middleware: Sequence[Middleware]
     keep: float | timedelta
     limit: int
-    limit_key: str | Key | Callable[[JobContext], str | int]
+    limit_key: str | Key | Callable[[JobContext], str | int | Key]
     sensitive: Sequence[str]
     on_deadline: Literal["fail", "discard"]
 
