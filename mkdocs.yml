@@ -66,6 +66,7 @@ nav:
       - operations/recovery.md
       - operations/migrations.md
       - operations/upgrading.md
+      - operations/upgrading-older.md
       - operations/monitoring.md
       - operations/on-call.md
       - operations/logging.md
@@ -94,7 +95,10 @@ nav:
           - reference/edge-cases/index.md
           - reference/edge-cases/pushing.md
           - reference/edge-cases/handlers.md
+          - reference/edge-cases/retries.md
+          - reference/edge-cases/unique.md
           - reference/edge-cases/ordering.md
+          - reference/edge-cases/middleware.md
           - reference/edge-cases/workflows.md
           - reference/edge-cases/steps.md
           - reference/edge-cases/schedules.md

@@ -166,7 +166,7 @@ def schemas(session: nox.Session) -> None:
 @nox.session
 def docs(session: nox.Session) -> None:
     """The site of the documentation. A link that leads nowhere is an error."""
-    session.install("-e", ".[all]", *nox.project.dependency_groups(PYPROJECT, "docs"))
+    session.install(*nox.project.dependency_groups(PYPROJECT, "docs"))
     session.run("mkdocs", *(session.posargs or ["build"]), env={"NO_MKDOCS_2_WARNING": "1"})
 
 

@@ -22,7 +22,7 @@ EXEMPT = {
     r"Queue removed base": "private mixins",
     r"(Queue\.(wakes|interception|subscribers|routing|effective)|BoundJob\.producer) removed": "they took or returned private types",
     r"(Death\.strikes|Drained\.add|Pushes\.push|InlineRuns\.(push|once|commits|first_times|takes_any_session))\b": "hooks for the library",
-    r"(ClaimingMethods\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading.md",
+    r"(ClaimingMethods\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading-older.md",
     r"(Queue|JobContext)\.__init__\((queue_middleware|headers)\) changed default": "None means the same as the empty mapping",
     r"DefiningMethods\.schedule\(timezone\) changed default": "None is the time zone of the queue, which is UTC unless it is given",
     r"FailedJobs\.count\((self|queue)\) changed kind": "as a keyword it is one of the filters",
@@ -101,7 +101,7 @@ def test_commands_flags_routes_and_metrics_are_kept(release):
 
 
 def test_the_examples_of_a_release_pass_their_tests(release):
-    if release.name == "0.1":  # one of them expects the error message of a sensitive job: see docs/operations/upgrading.md
+    if release.name == "0.1":  # one of them expects the error message of a sensitive job: see docs/operations/upgrading-older.md
         path = release.source / "examples/fastapi_orders/test_orders.py"
         path.write_text(
             path.read_text().replace("the card was declined", "the message is not recorded, as the job has a Sensitive argument")

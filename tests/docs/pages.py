@@ -71,9 +71,9 @@ def run_page(page: str, shop: Any, directory: Path) -> None:
     with shop.queue.begin() as session:
         shop.place_order(session, "ann@example.com")
     shop.queue.drain().assert_all_done()
-    names: dict[str, Any] = {"__name__": "page"}
+    names: dict[str, Any] = {"__name__": "__main__"}  # as in a script, where a job needs an explicit name
     with shop.Session(shop.engine) as session:
-        names |= {"session": session, "user": shop.Order(email="bob@example.com"), "send_welcome": shop.send_receipt}
+        names["session"] = session
         for code in blocks(page, "python"):
             if is_file(code):
                 (directory / code.split("\n")[0].removeprefix("# ")).write_text(code)

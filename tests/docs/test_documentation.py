@@ -18,6 +18,7 @@ import click
 import pytest
 
 from sqlqueue import demo
+from tests.docs.api import anchor as anchor_of
 from tests.docs.pages import PAGES, calls_of_sqlqueue, execute, expect, is_file, lines, run, run_page
 from tests.support.manual import blocks, parse
 from tests.support.nested_pytest import run_pytest
@@ -61,15 +62,21 @@ def test_the_install_page_lists_every_extra_and_pages_install_no_other() -> None
 
 
 def test_every_link_leads_somewhere() -> None:
-    for page in [*PAGES, "CHANGELOG.md", "examples/README.md", "SECURITY.md"]:
+    for page in [*PAGES, "CHANGELOG.md", "examples/README.md", "SECURITY.md", "schemas/README.md", "benchmarks/README.md"]:
         folder = (ROOT / page).parent
         for target, anchor in re.findall(r"\]\((?!http)([^)#]*)#?([^)]*)\)", (ROOT / page).read_text()):
             path = folder / target if target else ROOT / page
             assert path.exists(), f"{page}: {target}"
             titles = re.findall(r"^#+ (.*)$", path.read_text(), re.MULTILINE) if anchor else []
-            assert not anchor or anchor in [re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles], (
-                f"{page}: #{anchor}"
-            )
+            assert not anchor or anchor in map(anchor_of, titles), f"{page}: #{anchor}"
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if page.startswith("docs/guides/")])
+def test_each_section_of_a_guide_begins_with_code_and_is_in_the_index(page):
+    index = (ROOT / "docs/index.md").read_text()
+    for title, first_line in re.findall(r"^## (.*)\n\n(.*)", (ROOT / page).read_text(), re.MULTILINE):
+        assert first_line in ("```python", "```sh"), title
+        assert f"({page.removeprefix('docs/')}#{anchor_of(title)})" in index
 
 
 def test_the_shop_is_the_demo_to_the_letter() -> None:
