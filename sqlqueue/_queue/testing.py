@@ -86,7 +86,8 @@ class TestingMethods(HasParts):
         Args:
             on: an Engine, or a Session or Connection of the test's own. With the latter everything happens in its
                 transaction, each step and each transactional handler in a savepoint. So the test can roll it back.
-                Without it, the queue's own database.
+                With an Engine, transactional handlers still use the queue's `session_factory`, if it has one.
+                By default, the queue's own database.
             queues: one name, several in order of precedence, or weights by name. Without it, all queues.
             limit: how many deliveries at most.
             lease: how long each job is claimed, in seconds or as a timedelta. 60 s if not given.

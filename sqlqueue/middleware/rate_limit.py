@@ -32,7 +32,7 @@ ASK_AGAIN_AFTER = 0.1
 
 class RateLimited(Throttling):
     """
-    Starts at most `limit` jobs of a key in each period `per`, across all workers.
+    Limit jobs of the same key to a rate of `limit` starts in a period, across all workers.
 
     Starts are spaced evenly, one every `per / limit`. After a pause up to `burst` jobs may start at once. So in any `t`
     seconds, by the database's clock, at most `burst + t * limit / per` jobs get a permit. No handler starts before its

@@ -86,6 +86,7 @@ def test_an_example_sends_its_receipts(shop, queue, guide, text, now, in_an_hour
         ("retries", "check_response", [200], "done"),
         ("retries", "check_response", [400], "failed"),
         ("retries", "check_response", [429], "retrying"),
+        ("retries", "check_response", [503], "retrying"),
         ("retries", "collect_payment", ["open"], "done"),
         ("retries", "collect_payment", ["paid"], "discarded"),
         ("retries", "collect_payment", ["declined"], "failed"),
@@ -175,6 +176,23 @@ def test_a_payout_does_not_run_again_after_a_crash(queue, attempts):
     Clock(queue).advance(minutes=2)
     queue.drain()
     assert queue.failed.get(pushed.id).reason == "worker_lost"
+
+
+def test_a_job_is_due_tomorrow(queue):
+    example("pushing", "available_at")
+    Clock(queue).advance(hours=7)
+    assert not queue.drain()
+    Clock(queue).advance(hours=28)
+    queue.drain().assert_all_done()
+
+
+def test_the_progress_of_a_job_is_read(queue):
+    names = example("results", "percent_done", example("results", "def write_invoice"))
+    queue.route("convert", keep=60)
+    pushed = names["convert"].enqueue_now(4)
+    assert names["percent_done"](pushed.id) is None
+    queue.drain()
+    assert names["percent_done"](pushed.id) == 100
 
 
 def test_a_job_is_cancelled(queue):

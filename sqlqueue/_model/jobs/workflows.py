@@ -71,7 +71,7 @@ class _Workflow(Pushable):
         """
         Write everything that can start now, in the caller's transaction.
 
-        The id is that of the batch, or of the first job of a chain.
+        The id is that of the batch, or of the first link of a chain, which may be a batch too.
 
         An empty batch without callbacks writes nothing, and has the id 0.
 
