@@ -43,6 +43,7 @@ MAX_ABANDONED = timedelta(minutes=5)
 COUNT_LIMIT = 10_000
 CONCURRENCY = 10
 WORKER_CONNECTIONS = 4  # used by a busy worker, not counting its handlers
+BEFORE_0_4 = ("0.1.", "0.3.")  # release 0.2 reports 0.1.0
 OLD_WORKER_CONNECTIONS = 6  # before 0.4, a worker's pool kept five
 LACKING = {
     1: "results, checkpoints and schedules.set need version 2",
@@ -164,7 +165,7 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
     load_jobs(queue)
     need = 0
     for worker in workers:
-        need += OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
+        need += OLD_WORKER_CONNECTIONS if worker.version.startswith(BEFORE_0_4) else WORKER_CONNECTIONS
         if setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues)):
             need += CONCURRENCY  # for transactional handlers
     limit, name = min((limit, name) for name, limit in limits.items() if limit is not None and limit > 0)
@@ -214,7 +215,7 @@ def _examine_versions(queue: Queue) -> Iterator[Finding]:
 
     The jobs must already be loaded. Without --app, only queue names and schedule rules are checked.
     """
-    old = [worker for worker in queue.workers() if worker.alive and worker.version.startswith(("0.2.", "0.3.", "0.4."))]
+    old = [worker for worker in queue.workers() if worker.alive and worker.version.startswith((*BEFORE_0_4, "0.4."))]
     if not old:
         return
     registry = parts_of(queue).registry

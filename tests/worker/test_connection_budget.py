@@ -324,7 +324,7 @@ def register(observer, queue, count, version=None):
             connection.execute(tables.workers.update().values(version=version))
 
 
-@pytest.mark.parametrize(("version", "need"), [(None, 42), ("0.3.0", 48)])
+@pytest.mark.parametrize(("version", "need"), [(None, 42), ("0.3.0", 48), ("0.1.0", 48)])
 def test_doctor_compares_the_need_of_the_workers_with_the_limit_of_the_user(account, queue, observer, version, need):
     register(observer, queue, 3, version)
     account.limit(need)
