@@ -39,6 +39,7 @@ SMOKE = [
     "tests/migrations",
     "tests/model/arguments/test_encryption.py",
     "tests/tasks",
+    "tests/telemetry/test_sentry.py::test_a_trace_has_no_parameters_of_a_push",
     "tests/processes/test_celery_pool.py",
     "tests/processes/test_celery_command.py",
 ]
@@ -173,7 +174,7 @@ def docs(session: nox.Session) -> None:
 def lowest_versions() -> list[str]:
     """Every direct dependency of pyproject.toml, pinned to its minimum version."""
     extras = PYPROJECT["project"]["optional-dependencies"]
-    names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq")
+    names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq", "sentry")
     clients = [client for name in names for client in extras[name]]
     wanted = PYPROJECT["project"]["dependencies"] + clients
     return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]

@@ -321,6 +321,9 @@ def _remove_parameters(event: Any, is_secret: Callable[[str], object]) -> None:
     for crumb in event.get("breadcrumbs", {}).get("values", ()):
         if crumb.get("category") == "query" and is_secret(str(crumb.get("message"))):
             (crumb.get("data") or {}).pop("db.params", None)
+    for span in event.get("spans", ()):
+        if is_secret(str(span.get("description"))):
+            (span.get("data") or {}).pop("db.params", None)
 
 
 def _stacks(event: Any) -> Iterator[list[dict[str, Any]]]:

@@ -5,6 +5,7 @@ Sentry's real SDK, in processes of their own because it patches the standard lib
 from __future__ import annotations
 
 import json
+from importlib.metadata import version
 from typing import Any
 
 import pytest
@@ -78,6 +79,21 @@ def test_sensitive_arguments_are_not_sent(host: Host) -> None:
     sent = run(host, push, WORK)
     assert len(sent.events) == 3
     assert {value["type"] for value in sent.events[-1]["exception"]["values"]} == {"ExceptionGroup", "KeyError", "ValueError"}
+    assert "s3cret" not in sent.text
+
+
+def test_a_trace_has_no_parameters_of_a_push(host: Host) -> None:
+    """Only version 2 of the SDK records them in spans."""
+    push = """
+        sentry_sdk.get_client().options["_experiments"]["record_sql_params"] = True
+        with sentry_sdk.start_transaction(name="request"), queue.begin() as session:
+            app.secret.push(session, "s3c" + "ret")
+            session.connection().exec_driver_sql("SELECT ?", ("harm" + "less",))
+    """
+    if not version("sentry-sdk").startswith("2."):
+        pytest.skip("needs sentry-sdk 2")
+    sent = run(host, push)
+    assert "harmless" in sent.text
     assert "s3cret" not in sent.text
 
 
