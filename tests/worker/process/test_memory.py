@@ -150,7 +150,7 @@ def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
 @pytest.mark.chaos
 def test_memory_is_flat_over_a_million_jobs(crowd: Crowd, restart_hang_timer) -> None:
     million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
-    crowd.run(1_000)
+    crowd.run(5_000)  # as large as the later rounds, because this process also holds the jobs of each push
     gc.collect()
     before, highest, ran = memory_in_use(), 0.0, 0
     while ran < million:
