@@ -36,7 +36,7 @@ __all__ = [
 
 RECHECK_SECONDS = 5.0  # saves each claim a catalog query until the tables are migrated
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
-TABLES_NOT_FOUND = "the queue's tables were not found: if you switch schemas, use Queue(schema=...)"
+TABLES_NOT_FOUND = "the queue's tables were not found: never send USE, and a search_path needs Queue(schema=...)"
 
 
 def has_v2(connection: sa.Connection, tables: Tables) -> bool:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import sqlalchemy as sa
 
 import sqlqueue
 from sqlqueue import events
@@ -62,6 +63,19 @@ def test_one_worker_serves_a_schema_for_each_tenant(fresh_database: Any, monkeyp
         assert sqlqueue.Worker(queue, stop_when_empty=True).run() == 0
     for number, name in enumerate(tenants):
         assert fresh_database.committed(f"SELECT id, is_sent FROM {name}.invoices") == [(number, True)]
+
+
+@pytest.mark.databases("mysql", "mariadb")
+def test_a_tenants_schema_can_be_a_database(queue, database, fresh_database, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", database.url)
+    home, tenant = (sa.make_url(one.url).database for one in (database, fresh_database))
+    [code] = [code for code in blocks("docs/guides/tenants.md", "python") if "def use_schema(" in code]
+    page = execute(code.replace('"jobs"', repr(home)), "docs/guides/tenants.md")
+    with page["queue"]:
+        page["invoices"].create(page["engine"].execution_options(schema_translate_map={None: tenant}))
+        page["add_invoice"](tenant, 7)
+        assert sqlqueue.Worker(page["queue"], stop_when_empty=True).run() == 0
+    assert fresh_database.committed("SELECT id, is_sent FROM invoices") == [(7, True)]
 
 
 def test_the_code_about_events_runs(shop: Any, capsys: pytest.CaptureFixture[str]) -> None:

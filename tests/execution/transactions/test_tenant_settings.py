@@ -13,13 +13,13 @@ from sqlqueue import JobContext, Queue
 from tests.support.manual import blocks
 from tests.support.workers import push, work_off
 
-pytestmark = pytest.mark.databases("postgresql")
+on_postgresql = pytest.mark.databases("postgresql")
 
 TENANT = f"Tenant {os.getpid()}"
 REMEDIES = {"role": "reset it", "search_path": "Queue(schema=...)"}
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def tenant(observer):
     with observer.connect() as connection:
         connection.exec_driver_sql(f'CREATE ROLE "{TENANT}"')
@@ -34,9 +34,10 @@ def error_of(queue, handler):
     return queue.failed.get(id).error_message
 
 
+@on_postgresql
 @pytest.mark.parametrize("setting", REMEDIES)
 @pytest.mark.parametrize("kind", ["plain", "async", "checkpoint", "step"])
-def test_the_error_names_the_remedy(queue, database, caplog, setting, kind):
+def test_the_error_names_the_remedy(tenant, queue, database, caplog, setting, kind):
     change = sa.text(f'SET LOCAL {setting} TO "{TENANT}"')
 
     def plain(session: Session):
@@ -58,6 +59,17 @@ def test_the_error_names_the_remedy(queue, database, caplog, setting, kind):
     assert any(REMEDIES[setting] in line for line in caplog.messages)
 
 
+@pytest.mark.databases("mysql", "mariadb")
+def test_the_error_advises_against_use(queue, fresh_database):
+    """Queue(schema=...) would silence the error, and leave the pooled connection in the tenant's database."""
+
+    def handler(session: Session):
+        session.execute(sa.text(f"USE {sa.make_url(fresh_database.url).database}"))
+
+    assert "never send USE" in error_of(queue, handler)
+
+
+@on_postgresql
 def test_an_error_of_the_handlers_last_flush_gets_no_advice(queue):
     class Base(sa.orm.DeclarativeBase): ...
 
@@ -73,7 +85,8 @@ def test_an_error_of_the_handlers_last_flush_gets_no_advice(queue):
     assert REMEDIES["search_path"] not in message
 
 
-def test_the_guide_writes_as_the_tenant(fresh_database, monkeypatch):
+@on_postgresql
+def test_the_guide_writes_as_the_tenant(tenant, fresh_database, monkeypatch):
     monkeypatch.setenv("DATABASE_URL", fresh_database.url)
     [code] = [code for code in blocks("docs/guides/tenants.md", "python") if "set_config" in code]
     page = {"__name__": "roles"}
