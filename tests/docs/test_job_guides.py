@@ -188,7 +188,6 @@ def test_a_job_is_due_tomorrow(queue):
 
 def test_the_progress_of_a_job_is_read(queue):
     names = example("results", "percent_done", example("results", "def write_invoice"))
-    queue.route("convert", keep=60)
     pushed = names["convert"].enqueue_now(4)
     assert names["percent_done"](pushed.id) is None
     queue.drain()
