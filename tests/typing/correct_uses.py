@@ -64,6 +64,7 @@ def around(context: JobContext, call_next: CallNext) -> object:
         around,
         WithoutOverlapping("a", expire_after=60, release_after=timedelta(seconds=5)),
         WithoutOverlapping(lambda context: context.id),
+        WithoutOverlapping(lambda context: Key(context.name)),
         RateLimited(100, per=timedelta(seconds=1), key=Key("a"), burst=10),
         ThrottlesExceptions(5, 60, on=(OSError, ValueError)),
         SkipIf(lambda context: context.attempt > 1),
