@@ -304,7 +304,7 @@ def chaos_cases(session: nox.Session, database: str) -> None:
 def memory(session: nox.Session, database: str) -> None:
     """Whether a worker's memory stays flat over a million jobs."""
     install(session, "test")
-    run_pytest(session, "-m", "chaos", MEMORY_TESTS, **only_on(database))
+    run_pytest(session, "-m", "chaos", "-rP", MEMORY_TESTS, **only_on(database))
 
 
 @nox.session(name="long-chaos")

@@ -4,6 +4,7 @@ Memory stays flat, whatever becomes of the jobs.
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import logging
 import os
@@ -147,17 +148,24 @@ def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
     assert counts == {name: times * ran for name, times in expected.items()}
 
 
+def memory_held() -> float:
+    """Resident memory without glibc's free pages. It keeps the peak of each thread's arena, and threads reach theirs one by one."""
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        trim(0)
+    return memory_in_use()
+
+
 @pytest.mark.chaos
 def test_memory_is_flat_over_a_million_jobs(crowd: Crowd, restart_hang_timer) -> None:
     million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
     crowd.run(5_000)  # as large as the later rounds, because this process also holds the jobs of each push
     gc.collect()
-    before, highest, ran = memory_in_use(), 0.0, 0
+    before, highest, ran = memory_held(), 0.0, 0
     while ran < million:
         restart_hang_timer()
         crowd.run(5_000)
         ran += 5_000 * len(ENDINGS)
-        highest = max(highest, memory_in_use())
+        highest = max(highest, memory_held())
     print(f"{ran} jobs: {before:.0f} MiB at first, {highest:.0f} MiB at most")
     assert highest - before < 20
 
