@@ -11,7 +11,7 @@ Three marks are added here, and CONTRIBUTING.md says which command runs them:
     core           A test of the folders in `levels.CORE` that is not `integration`.
     release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_TURN leaves out.
 
-SQLQUEUE_TEST_PART=2/5 runs the second of every five selected cases.
+SQLQUEUE_TEST_PART=2/5 runs the second of five parts of the selected cases.
 """
 
 from __future__ import annotations

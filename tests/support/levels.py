@@ -7,6 +7,7 @@ import zlib
 from collections import defaultdict
 from fnmatch import fnmatch
 from functools import cache
+from itertools import groupby
 
 DATABASE = re.compile(r"\b(sqlite|postgresql|mysql|mariadb)\b")
 
@@ -68,5 +69,12 @@ def out_of_turn(node_ids, turn):
 
 
 def cases_in_part(node_ids, number, count):
-    """The cases are dealt out in turn, so that each part gets its share of a slow test's cases. Numbers start at 1."""
-    return set(sorted(node_ids)[number - 1 :: count])
+    """
+    The cases of each test are dealt out in turn, so that the parts share a slow test. Numbers start at 1.
+
+    A test's name chooses its first part, so a fix that adds a test moves no other case into a part that has already run.
+    """
+    chosen = set()
+    for test, cases in groupby(sorted(node_ids), key=lambda node_id: node_id.partition("[")[0]):
+        chosen.update(case for place, case in enumerate(cases, number_of(test)) if place % count == number - 1)
+    return chosen

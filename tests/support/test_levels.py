@@ -46,6 +46,12 @@ def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly()
     assert {len(part & slow) for part in parts} == {11, 12}
 
 
+def test_a_new_test_moves_no_other_case_to_another_part():
+    cases = cases_of("simulation/test_simulation.py::test_it")
+    new = {"tests/admin/test_new.py::test_it"}
+    assert cases_in_part(cases | new, 3, 7) - new == cases_in_part(cases, 3, 7)
+
+
 def test_every_pattern_names_a_file():
     files = [path.relative_to(ROOT).as_posix() for path in (ROOT / "tests").rglob("test_*.py")]
     assert [pattern for pattern in CORE + ON_EVERY_SERVER if not any(is_among(file, (pattern,)) for file in files)] == []
@@ -84,7 +90,7 @@ def test_a_wrong_turn_or_part_is_refused(tmp_path, variable, value):
 
 @pytest.mark.integration
 def test_a_part_repeats_its_failed_case(tmp_path):
-    code = "def test_a(): pass\ndef test_b(): assert False\ndef test_c(): pass\ndef test_d(): pass"
+    code = "import pytest\n@pytest.mark.parametrize('number', range(4))\ndef test_it(number): assert number < 2"
     assert "1 failed, 1 passed, 2 deselected" in run_module(tmp_path, code, SQLQUEUE_TEST_PART="2/2")
     assert " 1 failed in " in run_module(tmp_path, code, "--lf", SQLQUEUE_TEST_PART="2/2")
 
