@@ -109,10 +109,10 @@ def skipped_waiters(random: Random) -> Scenario:
 
 @scenario
 def two_rates(random: Random) -> Scenario:
-    """Some jobs need both, and others only one."""
+    """Some jobs need both, and others only one. Permits go unused as in `tenants_under_a_shared_rate`."""
     first, second = some_rate(random, "a", "text", (0.125, 0.3)), some_rate(random, "b", "text", (0.125, 0.2, 0.3))
     both = Kind("both", random.choice(((first, second), (first, second), (first, SPACER, second))))
-    return Scenario([both, *random.sample([Kind("first", (first,)), Kind("second", (second,))], random.choice((1, 2)))])
+    return Scenario([both, *random.sample([Kind("first", (first,)), Kind("second", (second,))], random.choice((1, 2)))], max_unused=1.25)
 
 
 @scenario
