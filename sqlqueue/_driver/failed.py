@@ -16,6 +16,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, now, rows_as_json
 from sqlqueue._database.expressions import UNICODE_TEXT, in_portions
+from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import missing_job_columns
 from sqlqueue._model.arguments.serialization import from_json, to_json
@@ -68,9 +69,9 @@ def copy_to_failed(
         kind = kind[:CLASS_LENGTH] if kind else None
         history = errors.get(ending.id)
         rows.append((ending.id, place, attempts, failure.reason, worker, suffix, kind, message, trace, history))
-    statement = _to_failed(tables, database, database.plan_comment(), missing_job_columns(connection, tables))
+    statement = _to_failed(tables, database, missing_job_columns(connection, tables))
     for portion in in_portions(rows):
-        connection.execute(statement, portion | {"last": max(portion["ids"])})
+        statement.execute(connection, portion | {"last": max(portion["ids"])})
 
 
 def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
@@ -138,7 +139,7 @@ def store_arguments(connection: sa.Connection, tables: Tables, id: int, columns:
 
 
 @built_once
-def _to_failed(tables: Tables, database: Database, plan_comment: str, without: tuple[str, ...]) -> sa.Insert:
+def _to_failed(tables: Tables, database: Database, without: tuple[str, ...]) -> Replanned:
     jobs = tables.jobs.c
     there = tables.failed.alias("there")
     types = {
@@ -160,8 +161,8 @@ def _to_failed(tables: Tables, database: Database, plan_comment: str, without: t
         "failed_at": now(),
     }
     values = {name: value.label(name) for name, value in values.items() if name not in without}
-    source = joined.add_columns(*values.values()).prefix_with(plan_comment)
-    return sa.insert(tables.failed).from_select(list(values), source)
+    source = joined.add_columns(*values.values())
+    return Replanned(lambda comment: sa.insert(tables.failed).from_select(list(values), source.prefix_with(comment)))
 
 
 @built_once

@@ -14,7 +14,8 @@ import sqlalchemy as sa
 from sqlqueue._database import Database, after, database_of, in_groups, microseconds, table_name
 from sqlqueue._database.cursors import count_changed, for_driver
 from sqlqueue._database.dialects.postgresql import BY_CTID, CTID
-from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._database.replanning import Replanned
+from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue.errors import StaleDelivery
@@ -97,7 +98,7 @@ def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Seque
     database = database_of(connection.dialect)
     tokens = {job.id: job.token for job in deliveries}
     for ids in in_groups(sorted(tokens)):
-        rows = connection.execute(_locking_leased(tables, database, database.plan_comment()), {"ids": ids})
+        rows = _locking_leased(tables, database).execute(connection, {"ids": ids})
         held = held_ids([(id, token, True) for id, token in rows], tokens)
         if stale := set(ids) - set(held):
             raise StaleDelivery("complete", min(stale))
@@ -174,10 +175,10 @@ def _render(
 
 
 @built_once
-def _locking_leased(tables: Tables, database: Database, plan_comment: str) -> Query:
+def _locking_leased(tables: Tables, database: Database) -> Replanned:
     jobs = tables.jobs
-    query = sa.select(jobs.c.id, jobs.c.reserved_token).where(has_lease(jobs)).prefix_with(plan_comment)
-    return database.lock_by_key(query, jobs, wait=True)
+    query = sa.select(jobs.c.id, jobs.c.reserved_token).where(has_lease(jobs))
+    return Replanned(lambda comment: database.lock_by_key(query.prefix_with(comment), jobs, wait=True))
 
 
 @built_once

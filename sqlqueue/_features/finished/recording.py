@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, after, database_of, microseconds
 from sqlqueue._database.expressions import in_portions
+from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Tables, built_once
 from sqlqueue._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
 from sqlqueue._driver.states import leased_by
@@ -71,13 +72,12 @@ def record_finished(
             return
         payloads = _redacted_payloads(connection, tables, registry, group)
         missing = missing_job_columns(connection, tables)
-        database = database_of(connection.dialect)
-        statement = _recording(tables, database, database.plan_comment(), bool(ctid), missing)
+        statement = _recording(tables, database_of(connection.dialect), bool(ctid), missing)
         values = {"state": status.value, "keep": microseconds(seconds)} | ({"ctid": ctid} if ctid else {})
         for portion in in_portions(_rows(group, payloads)):
             if ctid:
                 del portion["ids"]
-            connection.execute(statement, values | portion)
+            statement.execute(connection, values | portion)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -141,9 +141,7 @@ def _warn_once(tables: Tables) -> None:
 
 
 @built_once
-def _recording(
-    tables: Tables, database: Database, plan_comment: str, by_ctid: bool, missing: tuple[str, ...]
-) -> sa.Insert:
+def _recording(tables: Tables, database: Database, by_ctid: bool, missing: tuple[str, ...]) -> Replanned:
     jobs = tables.jobs.c
     finished = tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
@@ -169,6 +167,6 @@ def _recording(
         "finished_at": after(listed.c.ended),
         "expires_at": after(sa.bindparam("keep")),
     }
-    source = joined.add_columns(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
+    source = joined.add_columns(*(value.label(name) for name, value in values.items()))
     # Ids start over when the jobs table is truncated. The record of the earlier job must not keep this one from ending.
-    return database.replace_from(tables.finished, source)
+    return Replanned(lambda comment: database.replace_from(tables.finished, source.prefix_with(comment)))

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, database_of, delete_by_keys, in_groups, now, read_by_keys
 from sqlqueue._database.dialects.turnstile import note_locked
+from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.edit import clear_unique_keys
 from sqlqueue._driver.states import fence
@@ -96,13 +97,12 @@ def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: in
 
     Waits for open transactions that have pushed a duplicate.
     """
-    keys = tables.keys.c
-    plan = database_of(connection.dialect).plan_comment()
-    ours = (keys.key == key, keys.job_id == id)
+    deleting, marking_ended = _freeing_one(tables)
+    values = {"held": key, "id": id}
     note_locked(connection, [key])
-    if connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
+    if deleting.execute(connection, values).rowcount:
         return True
-    return connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan)).rowcount > 0
+    return marking_ended.execute(connection, values).rowcount > 0
 
 
 def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
@@ -195,6 +195,15 @@ def _key_names(tables: Tables, database: Database) -> Query:
 def _locking_keys(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
     return database.lock_by_key(sa.select(keys.key, keys.job_id, keys.owner, kept(tables)), tables.keys)
+
+
+@built_once
+def _freeing_one(tables: Tables) -> tuple[Replanned, Replanned]:
+    keys = tables.keys.c
+    ours = (keys.key == sa.bindparam("held"), keys.job_id == sa.bindparam("id"))
+    deleting = sa.delete(tables.keys).where(*ours, sa.not_(kept(tables)))
+    marking_ended = sa.update(tables.keys).where(*ours).values(owner=ENDED)
+    return Replanned(deleting.prefix_with), Replanned(marking_ended.prefix_with)
 
 
 @built_once

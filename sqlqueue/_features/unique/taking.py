@@ -18,6 +18,7 @@ import sqlalchemy as sa
 from sqlqueue._database import after, database_of, in_groups, microseconds, now
 from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from sqlqueue._database.dialects.turnstile import Turnstile, turnstile_for
+from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.insert import read_old_job
 from sqlqueue._driver.states import is_unstarted
@@ -232,8 +233,8 @@ def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[s
     free.
     """
     for keeps, group in groupby(owners, lambda owner: owner[2].kept_for is not None):
-        statement = _own_key(tables, keeps, database_of(connection.dialect).plan_comment())
-        connection.execute(statement, [{"taken": key, "id": id, **policy.values()} for key, id, policy in group])
+        rows = [{"taken": key, "id": id, **policy.values()} for key, id, policy in group]
+        _own_key(tables, keeps).execute(connection, rows)
 
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
@@ -407,7 +408,7 @@ def _take_over(tables: Tables) -> sa.Update:
 
 
 @built_once
-def _own_key(tables: Tables, keeps: bool, plan_comment: str) -> sa.Update:
+def _own_key(tables: Tables, keeps: bool) -> Replanned:
     """
     The UPDATE that writes a job's id into a key that was taken for it.
 
@@ -416,7 +417,7 @@ def _own_key(tables: Tables, keeps: bool, plan_comment: str) -> sa.Update:
     """
     keys = tables.keys.c
     ours = sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.job_id.is_(None))
-    return ours.values(job_id=sa.bindparam("id"), **policy_columns(tables, keeps)).prefix_with(plan_comment)
+    return Replanned(ours.values(job_id=sa.bindparam("id"), **policy_columns(tables, keeps)).prefix_with)
 
 
 @built_once

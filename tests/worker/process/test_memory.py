@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
+from sqlalchemy.orm import Session
 
 import sqlqueue
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Release, Worker
@@ -202,6 +203,28 @@ def test_what_is_remembered_of_statements_does_not_grow_with_what_they_are_about
     every_size(queue, observer, range(8, 40), "late")
     assert statements_cached(queue) == cached
     assert statements_built(queue) == built
+
+
+@pytest.mark.databases("postgresql")
+def test_statements_with_an_earlier_plan_comment_are_forgotten(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    @queue.job(name="failing")
+    def fail() -> None:
+        raise Fail("for good")
+
+    @queue.job(name="kept", keep=60, unique=True, unique_for=60)
+    def kept(session: Session, number: int) -> None: ...
+
+    @queue.chunked(name="chunked")
+    def chunked(session: Session, numbers: list[int]) -> None: ...
+
+    for period in (1, 2, 3):
+        monkeypatch.setattr(type(database_of(engine.dialect)), "plan_comment", lambda _, period=period: f"/* period {period} */ ")
+        with queue.begin() as session:
+            queue.push_many(session, [fail.bind(), kept.bind(period), kept.bind(-period), chunked.bind(1), chunked.bind(2)])
+        assert queue.drain().counts == {"failed": 1, "done": 4}
+    gc.collect()
+    compiled = " ".join(str(found) for found in gc.get_objects() if issubclass(type(found), sa.Compiled))
+    assert [compiled.count(f"/* period {period} */") for period in (1, 2, 3)] == [0, 0, 6]
 
 
 def test_many_sizes_of_a_push_are_one_statement(queue: Queue, engine: Engine) -> None:

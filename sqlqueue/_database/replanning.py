@@ -1,0 +1,36 @@
+"""
+Statements whose text changes with `Database.plan_comment`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
+from typing import Any
+
+import sqlalchemy as sa
+
+from .dialects.urls import database_of
+
+__all__ = ["Replanned"]
+
+
+class Replanned:
+    """
+    A statement that is built for each plan comment, and kept only until the next one.
+
+    Each text is compiled into a cache of its own. The engine's cache would keep hundreds of earlier ones, over 100 MiB.
+    """
+
+    def __init__(self, with_comment: Callable[[str], sa.Executable]) -> None:
+        @lru_cache(maxsize=1)
+        def build(comment: str) -> tuple[sa.Executable, dict[str, Any]]:
+            return with_comment(comment), {"compiled_cache": {}} if comment else {}
+
+        self._build = build
+
+    def execute(
+        self, connection: sa.Connection, values: Mapping[str, Any] | Sequence[Mapping[str, Any]]
+    ) -> sa.CursorResult[Any]:
+        statement, options = self._build(database_of(connection.dialect).plan_comment())
+        return connection.execute(statement, values, execution_options=options)
