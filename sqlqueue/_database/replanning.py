@@ -31,6 +31,6 @@ class Replanned:
 
     def execute(
         self, connection: sa.Connection, values: Mapping[str, Any] | Sequence[Mapping[str, Any]]
-    ) -> sa.CursorResult[Any]:
+    ) -> sa.CursorResult[*tuple[Any, ...]]:
         statement, options = self._build(database_of(connection.dialect).plan_comment())
         return connection.execute(statement, values, execution_options=options)
