@@ -212,7 +212,8 @@ class FlowWorld(World):
         """Around the suspension of a job, and once more during its wait."""
         for longest in (6 * self._latency, 0.4):
             self.scheduler.sleep(self.random.uniform(0, longest))
-            self._run_now(flow)
+            # A replacing push may have taken over the row, and with it the id.
+            self._run_now(next((one for one in self._in_state("queued") if one.id == flow.id), flow))
 
     def _run_now(self, flow: Flow) -> bool:
         skip_wait = self.random.random() < 0.7
