@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 AT_ONCE = 0.25
 """For a job whose push wakes the worker."""
+STANDING_IN = 1.0
+"""For a job whose notification has named a dead worker."""
 WITHIN_SECONDS = 5.0
 """For what a worker that has died or lost an answer has left undone."""
 
@@ -101,7 +103,13 @@ def _check_free_slots(world: World, worker: Worker) -> None:
         waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))
         assert waited < worker.patience(job), f"W7 {job} has waited for {waited:.3f} s, while {worker} had a free slot"
         if job.changed_at == job.pushed_at >= max(idle_since, open_since + TWO_SECONDS) and worker.is_woken_by(job):
-            assert waited < AT_ONCE or _is_due_time_hidden(world, job), f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+            allowed = STANDING_IN if _was_dead_worker_named(world, job) else AT_ONCE
+            assert waited < allowed or _is_due_time_hidden(world, job), f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+
+
+def _was_dead_worker_named(world: World, job: Job) -> bool:
+    named_at = world.notifications.named_at
+    return any(not one.is_alive and named_at.get(one.name, -math.inf) >= job.pushed_at for one in world.workers)
 
 
 def _is_due_time_hidden(world: World, job: Job) -> bool:

@@ -34,6 +34,8 @@ class Notifications:
         self.are_sent = database in ("postgresql", "sqlite")
         self.commits = 0
         """How many may have news for a listener."""
+        self.named_at: dict[str, float] = {}
+        """When a notification has last named each worker."""
         self.scheduler = scheduler
         self._listeners: list[Listener] = []
 
@@ -44,7 +46,12 @@ class Notifications:
         """Replaces the dialect's function `listen`."""
         real = listen(*arguments)
         self._listeners.append(real)
+        if real.connection is not None:
+            real.connection.connection.dbapi_connection.add_notify_handler(self._note_name)
         return _VirtualListener(self, real)
+
+    def _note_name(self, notification: Any) -> None:
+        self.named_at[notification.payload.rpartition(" ")[2]] = self.scheduler.now
 
     def close(self) -> None:
         """Those of workers that were killed are still open."""
