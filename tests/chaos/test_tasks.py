@@ -19,6 +19,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from celery import states
+from celery.backends.database import DatabaseBackend
 from dramatiq.results import ResultFailure, ResultMissing
 
 from tests.chaos.long_runs import MINUTES
@@ -143,6 +144,8 @@ class Checker:
         runs = Counter((start["job"], start["retries"]) for start in starts)
         asked = {(event["job"], event["retries"] + 1) for event in self.of[label, "retry"]}
         is_sent_once = not is_errback and all(one["name"] == "early" for one in before)  # whatever is repeated sends again
+        if order["kind"] == "chord" and before and isinstance(self.shop.celery.backend, DatabaseBackend):
+            is_sent_once = False  # its sender is celery.chord_unlock, which is repeated
         is_moved = step["name"] != "actor" and step["moves_to"] == "other"
         reasons = {"worker_lost", *["exception"] * bool(self.of[label, "fail"])}
         reasons |= {"cancelled"} if self.of[label, "cancel"] or any(one.get("terminate") for one in revokes) else set()
