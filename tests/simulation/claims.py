@@ -85,15 +85,20 @@ def accept_removals(model: Model, seen: Snapshot) -> None:
         model.leave(skipped[0], "skipped")
 
 
-def accept_parking(model: Model, seen: Snapshot) -> None:
-    """An abandoned job may have lost its slot to another one, and then waits like any other."""
+def accept_parking(model: Model, seen: Snapshot) -> bool:
+    """An abandoned job may have lost its slot to another one, and then waits like any other. Returns whether one has."""
+    has_parked = False
     for job in model.jobs:
         info = seen.jobs[job.plan.label]
         if job.run and (job.plan.limits or job.replaces) and is_due(model, job) and info.state == "waiting":
             job.run.displaced, job.run = True, None
+            has_parked = True
+    return has_parked
 
 
-def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *, removed: Iterable[Job], was_unhalted: bool) -> None:
+def check_start(
+    model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *, removed: Iterable[Job], was_unhalted: bool, has_reclaimed: bool
+) -> None:
     alive = [run for run in leased(model) if not run.dead]
     assert job.run not in leased(model), f"C1 a leased job was claimed: {job}"
     assert is_due(model, job), f"I4 a job started before it was due: {job}"
@@ -111,6 +116,8 @@ def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *
     rank = queues.index(job.plan.queue), -job.plan.priority, job.first_due if may_be_parked(job) else job.due
     handed_on = {one.plan.ordered_by for one in removed} - {None}  # their jobs may have been blocked when this claim passed them
     for other in model.jobs:
+        if has_reclaimed and other.run:  # the quarantine may leave further abandoned jobs to the next claim
+            continue
         was_ready = is_due(model, other) and other.due.step < model.step and not other.parked and other.plan.ordered_by not in handed_on
         if was_ready and other.plan.queue in queues and seen.jobs[other.plan.label].available_at is not None:
             other_rank = queues.index(other.plan.queue), -other.plan.priority, other.due

@@ -200,13 +200,15 @@ class Machine(RuleBasedStateMachine):
             before = set(model.jobs)
             unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried or job.has_run)}
             claims.accept_removals(model, self._seen)
-            claims.accept_parking(model, seen := self.observe())
+            has_reclaimed = claims.accept_parking(model, seen := self.observe())
             if handler is None:
                 claims.check_nothing_can_start(model, queues)
                 model.needs_repair = bool(model.paused)
                 return False
             (job,) = (job for job in model.jobs if job.plan.label == handler.label)
-            claims.check_start(model, job, queues, seen, removed=before - set(model.jobs), was_unhalted=job in unhalted)
+            claims.check_start(
+                model, job, queues, seen, removed=before - set(model.jobs), was_unhalted=job in unhalted, has_reclaimed=has_reclaimed
+            )
             self.handlers[run := model.start(job)] = handler
             checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts, shard=self.system.shard)
             checks.check_delivery(handler, job.plan, timeout=job.plan.timeout)
