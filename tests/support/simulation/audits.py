@@ -104,12 +104,19 @@ def _check_free_slots(world: World, worker: Worker) -> None:
         assert waited < worker.patience(job), f"W7 {job} has waited for {waited:.3f} s, while {worker} had a free slot"
         if job.changed_at == job.pushed_at >= max(idle_since, open_since + TWO_SECONDS) and worker.is_woken_by(job):
             allowed = STANDING_IN if _was_dead_worker_named(world, job) else AT_ONCE
-            assert waited < allowed or _is_due_time_hidden(world, job), f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
+            is_in_time = waited < allowed or _is_due_time_hidden(world, job) or _has_claimed_another(world, worker, job)
+            assert is_in_time, f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
 
 
 def _was_dead_worker_named(world: World, job: Job) -> bool:
     named_at = world.notifications.named_at
     return any(not one.is_alive and named_at.get(one.name, -math.inf) >= job.pushed_at for one in world.workers)
+
+
+def _has_claimed_another(world: World, worker: Worker, job: Job) -> bool:
+    """The worker has woken, but the job that it has found is still on its way to the slot."""
+    leases = [other.lease for other in world.history.queued.values() if other.lease and other is not job]
+    return any(lease.worker is worker and lease.claimed_at >= job.pushed_at and not lease.runs for lease in leases)
 
 
 def _is_due_time_hidden(world: World, job: Job) -> bool:
