@@ -25,7 +25,8 @@ class Replanned:
     def __init__(self, with_comment: Callable[[str], sa.Executable]) -> None:
         @lru_cache(maxsize=1)
         def build(comment: str) -> tuple[sa.Executable, dict[str, Any]]:
-            return with_comment(comment), {"compiled_cache": {}} if comment else {}
+            options: dict[str, Any] = {"compiled_cache": {}} if comment else {}
+            return with_comment(comment), options
 
         self._build = build
 

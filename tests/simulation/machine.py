@@ -200,7 +200,8 @@ class Machine(RuleBasedStateMachine):
             before = set(model.jobs)
             unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried or job.has_run)}
             claims.accept_removals(model, self._seen)
-            has_reclaimed = claims.accept_parking(model, seen := self.observe())
+            seen = self.observe()
+            has_reclaimed = claims.accept_parking(model, seen)
             if handler is None:
                 claims.check_nothing_can_start(model, queues)
                 model.needs_repair = bool(model.paused)
