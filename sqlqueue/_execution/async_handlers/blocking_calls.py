@@ -13,6 +13,8 @@ from typing import TypeVar
 
 from sqlqueue._model.threads import start_thread
 
+from .cancellation import anyio_shield
+
 __all__ = ["BlockingCalls"]
 
 T = TypeVar("T")
@@ -64,10 +66,13 @@ class BlockingCalls:
                 self._threads += 1
                 start_thread("sqlqueue-blocking-calls", self.serve)
             self._calls.put(work)
+            is_cancelled = False
             while not ended.done():
                 try:
-                    await asyncio.wait((ended,))
+                    with anyio_shield() if is_cancelled else contextlib.nullcontext():
+                        await asyncio.wait((ended,))
                 except asyncio.CancelledError as error:
+                    is_cancelled = True
                     errors.insert(0, error)
                     on_cancel()
             if errors:

@@ -5,11 +5,11 @@ Runs each of several steps in a task of its own, so that cancelling its caller d
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Coroutine
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from typing import Any, TypeVar
 
+from sqlqueue._execution.async_handlers.cancellation import anyio_shield
 from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["Flights"]
@@ -64,8 +64,5 @@ class Flights:
 
 
 async def _wait_in_spite_of_cancellation(flight: asyncio.Task[Any]) -> None:
-    # Without its shield, anyio would cancel again in each turn of the loop, and keep a core busy.
-    anyio = sys.modules.get("anyio")
-    shield = nullcontext() if anyio is None else anyio.CancelScope(shield=True)
-    with suppress(asyncio.CancelledError), shield:
+    with suppress(asyncio.CancelledError), anyio_shield():
         await asyncio.wait([flight], timeout=CHECK_INTERVAL)

@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import threading
 
+import anyio
 import pytest
 
 from tests.support.internals import BlockingCalls, HandlerLoop
@@ -51,6 +52,27 @@ async def test_who_is_cancelled_during_a_blocking_call_is_so_when_it_has_ended()
         await task
     assert ended.is_set()
     calls.close()
+
+
+async def test_a_blocking_call_that_anyio_has_cancelled_leaves_the_loop_idle():
+    calls, gate, scope = BlockingCalls(), Gate(), anyio.CancelScope()
+    cancellations = []
+
+    async def call():
+        with scope:
+            await calls.run(gate.pass_through, on_cancel=lambda: cancellations.append("cancelled"))
+
+    task = asyncio.create_task(call())
+    await asyncio.to_thread(gate.await_arrivals)
+    scope.cancel()
+    for _ in range(100):
+        await asyncio.sleep(0)
+    assert not task.done()
+    gate.open()
+    await task
+    calls.close()
+    assert scope.cancelled_caught
+    assert len(cancellations) == 1  # anyio cancels in each turn of the loop, which would spin
 
 
 def test_a_loop_that_nobody_needs_has_no_thread() -> None:

@@ -1,0 +1,20 @@
+"""
+Lets a task that anyio has cancelled wait for work that must not be left half done.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextlib import AbstractContextManager, nullcontext
+
+__all__ = ["anyio_shield"]
+
+
+def anyio_shield() -> AbstractContextManager[object]:
+    """
+    Without this shield, anyio would cancel again in each turn of the loop, and keep a core busy.
+
+    `Task.cancel` still interrupts the block.
+    """
+    anyio = sys.modules.get("anyio")
+    return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
