@@ -176,11 +176,10 @@ def test_a_sleeping_worker_tells_in_a_line_that_its_server_has_gone(
 ) -> None:
     """Only there a worker that has nothing to do waits for word from the server."""
     caplog.set_level(logging.INFO)
-    listening = text("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle' AND query LIKE :query")
 
     def sleeps() -> bool:
         with observer.connect() as connection:
-            return bool(connection.scalar(listening, {"query": "%sqlqueue_workers%"}))  # it has written down that it does
+            return bool(connection.scalar(text("SELECT asleep FROM sqlqueue_workers")))  # written on the listener's connection
 
     with working(queue):
         eventually(sleeps)
