@@ -186,6 +186,9 @@ def test_dead_rows_are_found(queue: Queue, engine: Engine, database: Database) -
     queue.job(name="a")(lambda: None)
     push(queue, "a", 100)
     queue.clear("default")
+    # Before PostgreSQL 15, an idle session keeps its last statistics to itself until it ends.
+    queue.close()
+    engine.dispose()
     with as_if({"> 100000 + 10 * n_live_tup": "> 50"}):
         eventually(lambda: "dead rows slow down every claim\n    run: VACUUM sqlqueue_jobs" in run("doctor", "--url", database.url).output)
 
