@@ -175,6 +175,7 @@ class ThreadWatch(Watch):
         self.stop()
         if not raised:
             return returned[0]
+        del raised[1:]  # Python 3.12 enters the inner `except` again if the timeout arrives at its end
         if type(raised[0]) is JobTimeout and not raised[0].args:
             raised[0].args = (self.text,)
         # Not from a variable: an exception that its own traceback refers to is not freed at once.

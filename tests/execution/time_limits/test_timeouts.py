@@ -7,9 +7,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import ctypes
 import dis
 import gc
 import logging
+import operator
 import random
 import signal
 import subprocess
@@ -21,6 +23,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from queue import Queue as Items
 from queue import SimpleQueue
@@ -338,6 +341,18 @@ def test_it_never_comes_after_the_end_of_the_handler(hammer: Hammer) -> None:
     assert set(ends) == ENDS
 
 
+def test_a_timeout_that_arrives_right_after_the_error_of_a_handler_does_not_replace_it():
+    thread = ctypes.c_ulong(threading.get_ident())
+    send = partial(ctypes.pythonapi.PyThreadState_SetAsyncExc, thread, ctypes.py_object(JobTimeout))
+
+    def handler():
+        list(map(operator.call, [send, [].pop]))  # no bytecode runs between these calls, so the timeout stays pending
+
+    for _ in range(100):  # it arrives in another place once Python has specialized the bytecode
+        with pytest.raises(IndexError):
+            ThreadWatch(NoClock(), 1, delivery()).run(handler)
+
+
 def test_it_never_comes_in_the_middle_of_a_renewal(hammer: Hammer) -> None:
     begun = whole = interrupted = 0
     for number in range(20_000):
@@ -385,6 +400,7 @@ class AtOpcode:
 
     def run(self, handler: Callable[[], Any]) -> Any:
         before = sys.gettrace()
+        sys._getframe().f_trace_opcodes = True  # Python 3.12 reports opcodes only if a frame has asked before `settrace`
         sys.settrace(self._trace)
         try:
             return self._watch.run(handler)
