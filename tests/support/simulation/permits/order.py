@@ -27,7 +27,8 @@ def check_start(world: PermitWorld, call: Call) -> None:
     if not needs or not world.is_calm(call.entered - SWAP):
         return
     # After a pause, the jobs of that queue ask in the order of their claims.
-    if job.was_paused or (job.queued_at == math.inf and _takes_unused_permit(world, call)):
+    is_new = job.queued_at == math.inf
+    if job.was_paused or (is_new and (_takes_unused_permit(world, call) or _follows_pause(world, call))):
         ledger.passed_at[needs] = now
         return
     waiters = [
@@ -68,6 +69,11 @@ def _takes_unused_permit(world: PermitWorld, call: Call) -> bool:
         due[0] = call.first_permit_at
     ahead = FAST_RATE_AHEAD if any(rate.interval < 0.1 for rate in rates) else 0
     return bool(rates) and max(due) <= call.entered + ahead + 4 * world.slack
+
+
+def _follows_pause(world: PermitWorld, call: Call) -> bool:
+    """A breaker lets every job through after its pause, also one that was claimed before the worker could see the waiters."""
+    return not call.kind.rates and call.jobs[0].leased_at < world.ledger.pause.until + AFTER_PAUSE
 
 
 def _waits(world: PermitWorld, job: Job, at: float) -> bool:
