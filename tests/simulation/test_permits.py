@@ -66,7 +66,10 @@ def test_permits_and_replacements_keep_the_guarantees_on_each_server(simulate, s
 
 @pytest.mark.release_only
 def test_permits_and_replacements_keep_the_guarantees_in_all_situations(simulate, server):
-    simulate_until(SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS))
+    seeds = range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS)
+    # The rarest situation needs a death in one scenario, which has only six of these seeds.
+    more = islice(seeds_of("replacements", seeds.stop), RELEASE_SEEDS)
+    simulate_until(SITUATIONS, simulate, [*seeds, *more])
 
 
 @pytest.mark.release_only
