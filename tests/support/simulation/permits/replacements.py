@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 def note_push(world: PermitWorld, job: Job) -> None:
     same = [one for one in world.ledger.jobs.values() if one.unique == job.unique and one is not job]
-    # A cancellation frees the key. So a push finds a cancelled job that still runs only through a replacement that waits for it.
+    # A cancellation frees the key. So a push finds a cancelled job that may still run only through a replacement that waits for it.
     queued = [one for one in same if one.row is not None]
-    job.follows = [one for one in same if one in queued or (one.is_running and any(one in other.follows for other in queued))]
+    job.follows = [one for one in same if one in queued or (holds_up(world, one) and any(one in other.follows for other in queued))]
     world.history.reached["several replacements"] += sum(one.row is not None for one in job.follows) > 1
 
 
