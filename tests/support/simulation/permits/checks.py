@@ -29,8 +29,9 @@ def check_commit(world: PermitWorld, action: str | None) -> None:
     for id, job in list(ledger.queued.items()):
         if id not in rows or rows[id].payload != job.row.payload:
             _check_removal(world, job, action)
-            if id in rows and job.ordered_by not in (None, world.job_in(rows[id].payload).ordered_by):
-                ledger.moved_at[job.ordered_by] = world.scheduler.now
+            is_moved = id in rows and job.ordered_by != world.job_in(rows[id].payload).ordered_by
+            if job.ordered_by and (is_moved or action == "delete"):
+                ledger.vacated_at[job.ordered_by] = world.scheduler.now
     for id, row in rows.items():
         job = ledger.queued.get(id) or world.job_in(row.payload)
         if row != job.row:

@@ -132,9 +132,9 @@ class PermitWorld(World):
         return any(replacements.holds_up(self, one) for one in ahead)
 
     def _may_wait_for_repair(self, job: Job) -> bool:
-        """A push that moves a job to another order key does not pass the turn on."""
+        """Neither `delete` nor a push that moves a job to another order key passes the turn on."""
         waits_for_turn = job.row.is_parked and job.waiting_list is None
-        return waits_for_turn and self.scheduler.now < self.ledger.moved_at.get(job.ordered_by, -math.inf) + RECOVERY
+        return waits_for_turn and self.scheduler.now < self.ledger.vacated_at.get(job.ordered_by, -math.inf) + RECOVERY
 
     def _is_abandoned(self, job: Job) -> bool:
         """It waits for the end of its lease and of the workers' graces, which nothing announces."""
