@@ -245,6 +245,7 @@ class Screening:
         self.has_locked_keys |= bool(locked)
         postponed = {job.id for job in locked}
         parked = admission.park_replacements([job.delivery for job in replacements if job.id not in postponed])
+        admission.pass_on_slots(job.row.holder for job in replacements if job.id in parked)
         self.has_parked |= bool(parked)
         return parked | postponed
 

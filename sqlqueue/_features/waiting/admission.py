@@ -18,8 +18,9 @@ from sqlqueue._model.deliveries.delivery import Delivery, Limit
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.deliveries.throttles import Throttle
+from sqlqueue._model.key_kinds import is_limit
 
-from .gate import Gate, Key, keys_of
+from .gate import LIMIT, Gate, Key, keys_of
 from .gates import GATES, open_gate
 from .locked_keys import LockedKeys
 from .replacements import REPLACED
@@ -183,6 +184,12 @@ class Admission:
         parked = [job for job in claimed if self._gate(REPLACED).blocks(job)]
         self._abandoned += [job.id for job in parked if job.reclaimed_from is not None]
         return {job.id for job in parked}
+
+    def pass_on_slots(self, woken_for: Iterable[str | None]) -> None:
+        """
+        Jobs that were woken for these keys have to wait for something else, so the next waiters get their slots.
+        """
+        self.recheck([(LIMIT, key) for key in woken_for if is_limit(key)])
 
     def may_park(self, throttle: Throttle) -> bool:
         return (Throttles.kind, throttle.key) not in self.locked_keys

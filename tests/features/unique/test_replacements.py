@@ -6,13 +6,15 @@ No repair runs unless a test says so, because it would hide a missed wakeup.
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, JobContext, StaleDelivery, chain
+from sqlqueue import Fixed, JobContext, Key, StaleDelivery, chain
 from sqlqueue.testing import Clock
-from tests.support.internals import claim_as_worker, consumer_of, own_database, tables_of
+from tests.support.internals import claim_as_worker, consumer_of, find_limits, own_database, registry_of, tables_of
 from tests.support.rows import jobs_in, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import expire
@@ -34,7 +36,7 @@ def push(queue, job, version, **options):
 
 
 def claim(queue):
-    return claim_as_worker(queue, (), 10, 3600)
+    return claim_as_worker(queue, (), 10, 3600, find_limits=partial(find_limits, registry_of(queue)))
 
 
 def versions(deliveries):
@@ -66,6 +68,22 @@ def test_it_does_not_hide_the_jobs_behind_it(queue, job, running):
     push(queue, job, 2)
     push(queue, job, 7, unique="other")
     assert versions(claim_as_worker(queue, (), 1, 60)) == [7]
+
+
+def test_it_passes_on_the_slot_that_it_was_woken_for_if_the_old_job_is_back(queue, job):
+    @queue.job(name="limited", limit=1)
+    def limited(version: int): ...
+
+    push(queue, job, 1, unique=Key("k"))
+    push(queue, limited, 7)
+    running, holder = claim(queue)
+    push(queue, limited, 2, unique=Key("k"), on_conflict="replace")
+    push(queue, limited, 8)
+    queue.fail(running, "no")
+    assert claim(queue) == []
+    queue.complete(holder)
+    queue.failed.retry(all=True)
+    assert versions(claim(queue) + claim(queue)) == [1, 8]
 
 
 def test_it_waits_through_the_death_of_a_worker(queue, observer, job, running):
