@@ -12,9 +12,9 @@ __all__ = ["anyio_shield"]
 
 def anyio_shield() -> AbstractContextManager[object]:
     """
-    Without this shield, anyio would cancel again in each turn of the loop, and keep a core busy.
+    A block that anyio does not cancel. `Task.cancel` still interrupts it.
 
-    `Task.cancel` still interrupts the block.
+    Without this shield, anyio would cancel again in each turn of the loop, and keep a core busy.
     """
     anyio = sys.modules.get("anyio")
     return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
