@@ -30,12 +30,16 @@ def check_commit(world: PermitWorld, action: str | None) -> None:
         if id not in rows or rows[id].payload != job.row.payload:
             _check_removal(world, job, action)
             is_moved = id in rows and job.ordered_by != world.job_in(rows[id].payload).ordered_by
-            if job.ordered_by and (is_moved or action == "delete"):
+            if job.ordered_by and (is_moved or action == "delete") and _was_next(world, job):
                 ledger.vacated_at[job.ordered_by] = world.scheduler.now
     for id, row in rows.items():
         job = ledger.queued.get(id) or world.job_in(row.payload)
         if row != job.row:
             _note_change(world, job, row)
+
+
+def _was_next(world: PermitWorld, job: Job) -> bool:
+    return not any(one.ordered_by == job.ordered_by and one.id < job.id for one in world.ledger.queued.values())
 
 
 def _check_removal(world: PermitWorld, job: Job, action: str | None) -> None:

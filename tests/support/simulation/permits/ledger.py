@@ -176,7 +176,7 @@ class Ledger:
         self.usage: defaultdict[Bucket, Usage] = defaultdict(Usage)
         self.pause = Pause(-math.inf, -math.inf)
         self.vacated_at: dict[str, float] = {}
-        """When a replacing push or `delete` last took a job out of each order key."""
+        """When a replacing push or `delete` last took the next job out of each order key."""
         self.passed_at: dict[object, float] = {}
         """For the jobs that need the same permits, when a new one last took a permit that was about to go unused."""
         self.debts: list[Debt] = []
