@@ -105,8 +105,11 @@ async def test_an_enqueue_in_a_closed_async_session_warns(queue, engine, mail, c
             current.set(session)
         await mail.enqueue_async()
 
+    threads_before = set(threading.enumerate())
     await asyncio.create_task(request())
+    (driver_thread,) = set(threading.enumerate()) - threads_before
     await asyncio.sleep(0)  # the loop lets go of the task
     await scoped.remove()
     assert_warned(caplog)
     await async_engine.dispose()
+    driver_thread.join(PATIENCE)  # nothing awaits the close of a collected connection, and its thread needs the loop to be open
