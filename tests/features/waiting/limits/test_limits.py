@@ -5,17 +5,18 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from functools import partial
 
 import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Key, Queue
 from sqlqueue.middleware import RateLimited
-from tests.support.internals import own_database, tables_of
+from tests.support.internals import claim_as_worker, find_limits, own_database, registry_of, tables_of
 from tests.support.limits import Running, keys_in, register, wait_until_empty
 from tests.support.rows import statements_of
 from tests.support.stepped import SteppedWorker
-from tests.support.workers import Gate, eventually, failures, jobs, push, work_off, working
+from tests.support.workers import Gate, eventually, expire, failures, jobs, push, work_off, working
 
 
 def test_no_more_than_so_many_run_at_once_whatever_worker_they_are_in(queue: Queue, observer: Engine) -> None:
@@ -39,6 +40,20 @@ def test_all_places_are_used(queue: Queue, observer: Engine) -> None:
         assert {key.split("/")[2] for key in keys_in(observer, queue)} == {"0", "1", "2", "lock", "wait"}
         gate.open()
         gate.await_arrivals(2)
+
+
+def test_the_slot_of_a_job_that_fails_for_its_workers_death_is_passed_on_within_seconds(queue, observer):
+    ran = []
+    queue.job(name="job", limit=1, max_attempts=1)(lambda: ran.append(1))
+    with SteppedWorker(queue, lease=5) as worker:
+        worker.advance(15)  # its grace is over
+        lost, _ = push(queue, "job", 2)
+        claimed = claim_as_worker(queue, ("default",), 10, 3600, find_limits=partial(find_limits, registry_of(queue)))
+        assert [job.id for job in claimed] == [lost]
+        expire(observer, queue)
+        worker.run_until(lambda: failures(observer, queue), within=5)
+        worker.run_until(lambda: ran, within=4)
+    assert [row["id"] for row in failures(observer, queue)] == [lost]
 
 
 def test_each_key_has_its_places(queue: Queue, observer: Engine) -> None:

@@ -302,6 +302,28 @@ def test_a_woken_job_is_claimed_at_once_although_searches_are_slow(fleet, monkey
     assert fleet.wait() == ["b"]
 
 
+def wake_a_job_of_a_second_queue(fleet, monkeypatch, first, second):
+    """The worker with the `first` queues has the alarm, and no worker may search. Returns the jobs that start."""
+    fleet.deploy(hourly(), queues=first)
+    fleet.push(*"ab", queue="low")
+    assert fleet.work() == ["a"]
+    fleet.deploy(hourly(), queues=second)
+    fleet.push(*"cd", queue="high")
+    fleet.work(1)
+    assert fleet.wait() == ["b"]
+    with monkeypatch.context() as patch:
+        patch.setattr("sqlqueue._consumer.budget.Budget.pause", lambda *arguments, **options: 5.0)
+        return fleet.wait()
+
+
+def test_workers_that_take_all_queues_of_a_key_need_no_search_for_a_woken_job(fleet, monkeypatch):
+    assert wake_a_job_of_a_second_queue(fleet, monkeypatch, ["low", "high"], ["high", "low"]) == ["c"]
+
+
+def test_a_job_that_a_worker_of_another_queue_has_woken_is_found_within_seconds(fleet, monkeypatch):
+    assert wake_a_job_of_a_second_queue(fleet, monkeypatch, ["low"], ["high"]) + fleet.work(5) == ["c"]
+
+
 def test_one_refusal_answers_the_jobs_behind_it_but_none_that_could_come_first(fleet, monkeypatch):
     asked, take_permits = [], asking.take_permits
     monkeypatch.setattr(asking, "MAX_REMEMBERED", HOUR)

@@ -32,9 +32,10 @@ def audit(world: PermitWorld) -> None:
     if not world.is_calm(now):
         return
     free = [worker for worker in world.serving() if _has_had_free_slot(world, worker)]
+    held_up = {world.needs(job) for job in ledger.queued.values() if world.is_not_yet_found(job) and world.needs(job)}
     could_start = {}
     for job in ledger.queued.values():
-        if max(job.noticed_at, job.blocked_at) < now - AT_ONCE and not job.is_doomed:
+        if max(job.noticed_at, job.blocked_at) < now - AT_ONCE and not job.is_doomed and world.needs(job) not in held_up:
             for worker in free:
                 if worker.serves(job) and _permitted_since(world, job, worker) < now - 3 * world.slack:  # to wake, claim and ask
                     has_own_rate = any(rate.key == "worker" for rate in world.kind_of(job).rates)

@@ -55,6 +55,8 @@ def _check_removal(world: PermitWorld, job: Job, action: str | None) -> None:
         job.cancelled_at = world.scheduler.now
         job.lapses += job.row.available_at <= world.scheduler.now
         world.ledger.cancelled.append(job)
+    if not action and job.is_leased and job.row.available_at <= world.scheduler.now and world.kind_of(job).limit:
+        world.ledger.slot_left_at = world.scheduler.now
     del world.ledger.queued[job.id]
     job.row = None
 
@@ -75,6 +77,8 @@ def _note_change(world: PermitWorld, job: Job, row: Row) -> None:
         job.leased_at = now
     if old is not None and old.is_parked:
         job.woken_at = now
+        waker = world.scheduler.current.process
+        job.is_woken_from_outside = waker in world.workers and not waker.serves(job)
     if row.is_parked:
         job.was_paused, job.parked_at = False, now
         job.waiting_list = row.reserved_by

@@ -60,6 +60,8 @@ class Job:
     is_before_fair_keys: bool = False
     """Neither it nor any job that it found in that list had a fair key."""
     woken_at: float = -math.inf
+    is_woken_from_outside: bool = False
+    """The worker that woke it last does not take jobs from its queue."""
     was_paused: bool = False
     """It has been due in a paused queue since it was last parked."""
     noticed_at: float = math.inf
@@ -177,6 +179,8 @@ class Ledger:
         self.pause = Pause(-math.inf, -math.inf)
         self.vacated_at: dict[str, float] = {}
         """When a replacing push or `delete` last took the next job out of each order key."""
+        self.slot_left_at = -math.inf
+        """When a job with a limit last left the table after its lease had expired."""
         self.passed_at: dict[object, float] = {}
         """For the jobs that need the same permits, when a new one last took a permit that was about to go unused."""
         self.debts: list[Debt] = []

@@ -132,9 +132,20 @@ class PermitWorld(World):
         return any(replacements.holds_up(self, one) for one in ahead)
 
     def _may_wait_for_repair(self, job: Job) -> bool:
-        """Neither `delete` nor a push that moves a job to another order key passes the turn on."""
-        waits_for_turn = job.row.is_parked and job.waiting_list is None
-        return waits_for_turn and self.scheduler.now < self.ledger.vacated_at.get(job.ordered_by, -math.inf) + RECOVERY
+        """
+        Neither `delete` nor a push that moves a job to another order key passes the turn on. Nor does a claim that fails a
+        dead worker's job pass on its slot.
+        """
+        if not job.row.is_parked:
+            return False
+        if job.waiting_list is None:
+            return self.scheduler.now < self.ledger.vacated_at.get(job.ordered_by, -math.inf) + RECOVERY
+        return job.waiting_list.startswith("limit:") and self.scheduler.now < self.ledger.slot_left_at + RECOVERY
+
+    def is_not_yet_found(self, job: Job) -> bool:
+        """A worker of another queue has woken it, and the workers of its own find it only in their next complete search."""
+        is_due = not job.row.is_parked and not job.is_leased and job.leased_at < job.woken_at
+        return is_due and job.is_woken_from_outside and self.scheduler.now < job.woken_at + NOTIFIED_POLL
 
     def _is_abandoned(self, job: Job) -> bool:
         """It waits for the end of its lease and of the workers' graces, which nothing announces."""
