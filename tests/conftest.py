@@ -55,6 +55,7 @@ TAKES_SHORTCUTS = os.environ.get("SQLQUEUE_TEST_REUSE") != "0"
 SERVERS = pytest.StashKey[Servers]()
 FIRST = pytest.StashKey[str | None]()
 WANTED = pytest.StashKey[list[str]]()
+VERSIONS = pytest.StashKey[dict[str, str]]()
 STDERR = pytest.StashKey[int]()
 
 
@@ -89,6 +90,7 @@ def pytest_configure(config: pytest.Config) -> None:
     told: dict[str, str] = getattr(config, "workerinput", {})
     servers = Servers(os.environ, told.get("servers"), root=os.environ.get("PYTEST_DEBUG_TEMPROOT"), cheap_logins=TAKES_SHORTCUTS)
     config.stash[SERVERS] = servers
+    config.stash[VERSIONS] = {}
     config.stash[FIRST] = next((name for name in selected if not servers.missing(name)), None)
     config.add_cleanup(servers.close)
     for name in names_in("SQLQUEUE_TEST_REQUIRE"):
@@ -239,10 +241,24 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
     return report
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    config = session.config
+    config.stash[VERSIONS] |= {server.name: server.version for server in config.stash[SERVERS].running()}
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["versions"] = config.stash[VERSIONS]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any) -> None:
+    """The first process writes the summary, and has not started all servers itself."""
+    output = getattr(node, "workeroutput", {})  # a process that has crashed leaves none
+    node.config.stash[VERSIONS] |= output.get("versions", {})
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     servers = config.stash[SERVERS]
-    if running := servers.running():
-        terminalreporter.line("databases: " + ", ".join(f"{server.name} {server.version}" for server in running))
+    if versions := config.stash[VERSIONS]:
+        terminalreporter.line("databases: " + ", ".join(f"{name} {versions[name]}" for name in NAMES if name in versions))
     for name in config.stash.get(WANTED, []):
         if reason := servers.missing(name):
             terminalreporter.line(f"{name} not run: {reason}", yellow=True)

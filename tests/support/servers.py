@@ -4,6 +4,7 @@ The databases that the tests run on.
 A server is taken from its URL (SQLQUEUE_TEST_POSTGRESQL_URL, …_MYSQL_URL, …_MARIADB_URL; the user must be allowed to create
 databases) or started as a private instance of the program found on this machine, in a temporary folder that goes away with the
 session. A private instance keeps its product's defaults, two things aside: it never waits for the disk, and its time zone is not UTC.
+With a URL for PostgreSQL, run the tests in one process (`-n0`): see `SHARED`.
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
 NAMES = ("sqlite", "postgresql", "mysql", "mariadb")
+# Parallel test processes share these. On PostgreSQL, one test's open write would be an old snapshot in every other database.
+SHARED = ("mysql", "mariadb")
 DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "mariadb": "pymysql"}
 SCHEMES = {"postgresql": "postgresql+psycopg", "mysql": "mysql+pymysql", "mariadb": "mysql+pymysql", "pgbouncer": "postgresql+psycopg"}
 # The drivers that applications deploy, for `@pytest.mark.drivers`.
@@ -491,8 +494,8 @@ class Servers:
     """
     All of them, each started when it is first wanted.
 
-    Where pytest runs the tests in several processes, the first process starts the servers for all and leaves their URLs in a folder
-    that the others are told of.
+    Where pytest runs the tests in several processes, the first process starts the `SHARED` servers for all and leaves their URLs in a
+    folder that the others are told of.
     """
 
     def __init__(
@@ -507,6 +510,7 @@ class Servers:
         self.pool = ThreadPoolExecutor(len(NAMES))
         self.futures: dict[str, Future[Server]] = {}
         self.own: dict[str, Server] = {}
+        self._numbers = count(1)
 
     def missing(self, name: str) -> str | None:
         """Why this database cannot run here, in a few words; None if it can."""
@@ -537,7 +541,7 @@ class Servers:
         return self.own[name]
 
     def start_for_others(self, names: Iterable[str]) -> None:
-        """Start these servers, and leave word for the processes that run the tests."""
+        """Start the shared ones among these servers, and leave word for the processes that run the tests."""
 
         def tell(future: Future[Server], name: str) -> None:
             error = future.exception()
@@ -547,7 +551,7 @@ class Servers:
             unfinished.rename(self.folder / f"{name}.started")
 
         for name in names:
-            if name != "sqlite" and self.missing(name) is None:
+            if name in SHARED and self.missing(name) is None:
                 self.begin(name).add_done_callback(partial(tell, name=name))
 
     def running(self) -> list[Server]:
@@ -564,7 +568,7 @@ class Servers:
             return Server(name)
         if url := self._url(name):
             return Server(name, url)
-        if self.started_by_another is not None:
+        if self.started_by_another is not None and name in SHARED:
             return Server(name, self._told_url(self.started_by_another / f"{name}.started"))
         return self._start(name)
 
@@ -582,7 +586,8 @@ class Servers:
     def _start(self, name: str) -> Server:
         program = find_program(name)
         assert program is not None, self.missing(name)
-        instance = INSTANCES[name](program, self.folder / name, self.guardian.watch, cheap_logins=self.cheap_logins)
+        home = self.folder / f"{name}-{next(self._numbers)}"
+        instance = INSTANCES[name](program, home, self.guardian.watch, cheap_logins=self.cheap_logins)
         instance.start()
         return Server(name, instance.url, instance)
 
