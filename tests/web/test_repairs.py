@@ -28,6 +28,7 @@ CLIPPED = "[...document.querySelectorAll('html, .scroll, pre, .card')].filter(on
 
 def look_at(page, name):
     """The page fits a phone and a desktop, without scrolling sideways."""
+    page.wait_for_load_state()
     for width in WIDTHS:
         page.set_viewport_size({"width": width, "height": 800})
         assert page.evaluate(CLIPPED) == 0
@@ -99,6 +100,7 @@ def test_a_wrong_argument_is_changed_in_a_form(page, queue, parcel, caplog):
     find(page, f"#{id}")
     page.get_by_role("link", name=f"#{id}").click()
     page.get_by_role("link", name="Change and retry").click()
+    page.wait_for_load_state()  # half a page would hide the secret too
     assert "hunter" not in page.content()
     look_at(page, "change")
     before = queue.lookup(id)

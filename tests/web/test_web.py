@@ -48,12 +48,12 @@ def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queu
         assert "import" in shown
         assert "1\nworker" in shown
         page.get_by_role("button", name="Pause").click()
-        assert "Queue default paused." in page.inner_text("[role=status]")
+        expect(page.get_by_role("status")).to_contain_text("Queue default paused.")
         assert queue.paused() == ["default"]
         gate.open()
     page.get_by_role("button", name="Resume").click()
     assert queue.paused() == []
-    assert page.locator("svg.chart rect").count() > 0
+    expect(page.locator("svg.chart rect").first).to_be_attached()
 
 
 @pytest.mark.databases("sqlite")
@@ -89,16 +89,15 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     page.get_by_label("Unique key").fill("")
     page.get_by_role("button", name="Search").click()
     page.locator(f"#job-{ids[0]}").click()
-    shown = page.inner_text("main")
-    assert '"to": "ann0"' in shown
-    assert "north" in shown
+    for shown in ('"to": "ann0"', "north"):
+        expect(page.locator("main")).to_contain_text(shown, use_inner_text=True)
     page.get_by_role("button", name="Run now").click()
-    assert f"Job {ids[0]} is due now." in page.inner_text("[role=status]")
+    expect(page.get_by_role("status")).to_contain_text(f"Job {ids[0]} is due now.")
     page.get_by_role("button", name="Cancel").click()
-    assert "cancelled" in page.inner_text("main")
+    expect(page.locator("main")).to_contain_text("cancelled", use_inner_text=True)
     page.goto(f"jobs/{ids[1]}")
     page.get_by_role("button", name="Delete").click()
-    assert f"There is no job {ids[1]}." in page.inner_text("main")
+    expect(page.locator("main")).to_contain_text(f"There is no job {ids[1]}.", use_inner_text=True)
     assert [job.id for job in queue.failed.list()] == [ids[0]]
     assert [job.id for job in queue.find()] == [ids[2]]
 
@@ -119,7 +118,7 @@ def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer:
     page.get_by_role("link", name="fail", exact=True).click()
     page.get_by_label(re.compile(r"Select job")).first.check()
     page.get_by_role("button", name="Retry selected").click()
-    assert "1 job retried." in page.inner_text("[role=status]")
+    expect(page.get_by_role("status")).to_contain_text("1 job retried.")
     page.get_by_label(re.compile(r"Select job")).first.check()
     page.get_by_role("button", name="Delete selected").click()
     assert queue.failed.count(name="fail") == 4
@@ -142,7 +141,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     text(page, "batches")
     page.get_by_role("link", name="import").click()
     page.get_by_role("button", name="Cancel").click()
-    assert "cancelled" in page.inner_text("main")
+    expect(page.locator("main")).to_contain_text("cancelled", use_inner_text=True)
     state = queue.batches.get(id)
     assert state is not None
     assert state.cancelled
@@ -151,7 +150,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     assert queue.schedules.list()[0].paused
     page.get_by_role("button", name="Resume").click()
     page.get_by_role("button", name="Run now").click()
-    assert "Pushed a as job" in page.inner_text("[role=status]")
+    expect(page.get_by_role("status")).to_contain_text("Pushed a as job")
     with working(queue) as worker:
         eventually(queue.workers)
         assert worker.name in text(page, "workers")
