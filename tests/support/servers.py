@@ -4,7 +4,7 @@ The databases that the tests run on.
 A server is taken from its URL (SQLQUEUE_TEST_POSTGRESQL_URL, …_MYSQL_URL, …_MARIADB_URL; the user must be allowed to create
 databases) or started as a private instance of the program found on this machine, in a temporary folder that goes away with the
 session. A private instance keeps its product's defaults, two things aside: it never waits for the disk, and its time zone is not UTC.
-With a URL for PostgreSQL, run the tests in one process (`-n0`): see `SHARED`.
+With a URL for PostgreSQL, run the tests in one process (`-n0`), so that no test holds an old snapshot during another.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
 NAMES = ("sqlite", "postgresql", "mysql", "mariadb")
-# Parallel test processes share these. On PostgreSQL, one test's open write would be an old snapshot in every other database.
-SHARED = ("mysql", "mariadb")
+# Not PostgreSQL: there, one test's open write would be an old snapshot in every other database of the server.
+SHARED_BY_PROCESSES = ("mysql", "mariadb")
 DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "mariadb": "pymysql"}
 SCHEMES = {"postgresql": "postgresql+psycopg", "mysql": "mysql+pymysql", "mariadb": "mysql+pymysql", "pgbouncer": "postgresql+psycopg"}
 # The drivers that applications deploy, for `@pytest.mark.drivers`.
@@ -494,7 +494,7 @@ class Servers:
     """
     All of them, each started when it is first wanted.
 
-    Where pytest runs the tests in several processes, the first process starts the `SHARED` servers for all and leaves their URLs in a
+    Where pytest runs the tests in several processes, the first process starts the shared servers for all and leaves their URLs in a
     folder that the others are told of.
     """
 
@@ -551,7 +551,7 @@ class Servers:
             unfinished.rename(self.folder / f"{name}.started")
 
         for name in names:
-            if name in SHARED and self.missing(name) is None:
+            if name in SHARED_BY_PROCESSES and self.missing(name) is None:
                 self.begin(name).add_done_callback(partial(tell, name=name))
 
     def running(self) -> list[Server]:
@@ -568,7 +568,7 @@ class Servers:
             return Server(name)
         if url := self._url(name):
             return Server(name, url)
-        if self.started_by_another is not None and name in SHARED:
+        if self.started_by_another is not None and name in SHARED_BY_PROCESSES:
             return Server(name, self._told_url(self.started_by_another / f"{name}.started"))
         return self._start(name)
 

@@ -32,6 +32,12 @@ def text(page: Page, path: str) -> str:
     return page.inner_text("body")
 
 
+def loaded(page: Page) -> Page:
+    """Wait for the page that a click has opened. `expect` would also accept what a later refresh shows."""
+    page.wait_for_load_state()
+    return page
+
+
 def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queue: Queue) -> None:
     assert "No jobs. Pushed jobs appear here." in text(page, "")
     gate = Gate()
@@ -48,12 +54,12 @@ def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queu
         assert "import" in shown
         assert "1\nworker" in shown
         page.get_by_role("button", name="Pause").click()
-        expect(page.get_by_role("status")).to_contain_text("Queue default paused.")
+        assert "Queue default paused." in loaded(page).inner_text("[role=status]")
         assert queue.paused() == ["default"]
         gate.open()
     page.get_by_role("button", name="Resume").click()
     assert queue.paused() == []
-    expect(page.locator("svg.chart rect").first).to_be_attached()
+    assert loaded(page).locator("svg.chart rect").count() > 0
 
 
 @pytest.mark.databases("sqlite")
@@ -89,15 +95,16 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     page.get_by_label("Unique key").fill("")
     page.get_by_role("button", name="Search").click()
     page.locator(f"#job-{ids[0]}").click()
-    for shown in ('"to": "ann0"', "north"):
-        expect(page.locator("main")).to_contain_text(shown, use_inner_text=True)
+    shown = loaded(page).inner_text("main")
+    assert '"to": "ann0"' in shown
+    assert "north" in shown
     page.get_by_role("button", name="Run now").click()
-    expect(page.get_by_role("status")).to_contain_text(f"Job {ids[0]} is due now.")
+    assert f"Job {ids[0]} is due now." in loaded(page).inner_text("[role=status]")
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("main")).to_contain_text("cancelled", use_inner_text=True)
+    assert "cancelled" in loaded(page).inner_text("main")
     page.goto(f"jobs/{ids[1]}")
     page.get_by_role("button", name="Delete").click()
-    expect(page.locator("main")).to_contain_text(f"There is no job {ids[1]}.", use_inner_text=True)
+    assert f"There is no job {ids[1]}." in loaded(page).inner_text("main")
     assert [job.id for job in queue.failed.list()] == [ids[0]]
     assert [job.id for job in queue.find()] == [ids[2]]
 
@@ -118,7 +125,7 @@ def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer:
     page.get_by_role("link", name="fail", exact=True).click()
     page.get_by_label(re.compile(r"Select job")).first.check()
     page.get_by_role("button", name="Retry selected").click()
-    expect(page.get_by_role("status")).to_contain_text("1 job retried.")
+    assert "1 job retried." in loaded(page).inner_text("[role=status]")
     page.get_by_label(re.compile(r"Select job")).first.check()
     page.get_by_role("button", name="Delete selected").click()
     assert queue.failed.count(name="fail") == 4
@@ -141,7 +148,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     text(page, "batches")
     page.get_by_role("link", name="import").click()
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("main")).to_contain_text("cancelled", use_inner_text=True)
+    assert "cancelled" in loaded(page).inner_text("main")
     state = queue.batches.get(id)
     assert state is not None
     assert state.cancelled
@@ -150,7 +157,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     assert queue.schedules.list()[0].paused
     page.get_by_role("button", name="Resume").click()
     page.get_by_role("button", name="Run now").click()
-    expect(page.get_by_role("status")).to_contain_text("Pushed a as job")
+    assert "Pushed a as job" in loaded(page).inner_text("[role=status]")
     with working(queue) as worker:
         eventually(queue.workers)
         assert worker.name in text(page, "workers")
