@@ -15,7 +15,15 @@ from tests.support.paths import ROOT
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 
-RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf", "0.5": "ec02a2e6", "0.6": "bf342889"}
+RELEASES = {
+    "0.1": "88afb48",
+    "0.2": "e4b0055",
+    "0.3": "99a8463",
+    "0.4": "20f3caf",
+    "0.5": "ec02a2e6",
+    "0.6": "bf342889",
+    "0.7": "382f8f35",
+}
 PROGRAMS = ROOT / "tests/compatibility"
 
 
