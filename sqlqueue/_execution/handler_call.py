@@ -39,6 +39,7 @@ from sqlqueue._model.telemetry import tracing
 from sqlqueue._model.text.failure import chain
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue._producer.run_sessions import sessions_of
+from sqlqueue._producer.scoped_sessions import watch_writes
 from sqlqueue.errors import JobTimeout
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import free_key_at_start
@@ -168,6 +169,14 @@ class HandlerCall:
             run.layers = layers
             call = partial(self._after_middleware, call)
         return _within(layers, call, context, signature, loop)
+
+    def watch_scoped_sessions(self) -> None:
+        """
+        Notice writes in the queue's scoped sessions, except in the one that the worker commits for the handler.
+        """
+        is_transactional = self._registry.find(self._held.delivery.name).signature.session_type is not None
+        committed = self._database.session_factory if is_transactional else None
+        watch_writes([scope for scope in self._registry.scoped_sessions if scope is not committed])
 
     def _prepare_chunk(self, job: ChunkedJob) -> dict[str, Any]:
         """

@@ -70,6 +70,8 @@ def run_delivery(
             load_cursor(run)
         handler = variables.run(call.prepare, in_session, loop)
         try:
+            if app.registry.scoped_sessions:
+                variables.run(call.watch_scoped_sessions)
             variables.run(handler)
         finally:
             del handler  # it holds the arguments, and a traceback may keep this frame alive

@@ -149,6 +149,7 @@ class Supervisor:
         self._settling.start()
         self._renewing.start()
         if waiting is not None:
+            services.host.serve_caller()
             services.slots.run((waiting[0], math.inf))
         self._watch()
         return waiting is not None

@@ -72,6 +72,11 @@ class KitHost(WorkerHost):
             raise WorkerDied
         return outcome
 
+    def clean_up(self, held: HeldJob, outcome: Outcome) -> None:
+        """
+        Leave the scoped sessions as they are, because they are the test's.
+        """
+
     def renew(self, held: HeldJob, /) -> bool:
         return self.store is None or super().renew(held)
 

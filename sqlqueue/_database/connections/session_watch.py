@@ -4,6 +4,7 @@ Notices which connections the application's sessions use. Every transaction pays
 
 from __future__ import annotations
 
+import re
 from contextvars import ContextVar
 from typing import Protocol
 
@@ -12,7 +13,14 @@ from sqlalchemy.orm import Session
 
 from . import zope
 
-__all__ = ["session_watcher"]
+__all__ = ["WRITE", "session_watcher"]
+
+WRITE = re.compile(
+    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
+    r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
+    re.IGNORECASE | re.DOTALL,
+)
+"""Matches a statement that writes."""
 
 
 class SessionWatcher(Protocol):

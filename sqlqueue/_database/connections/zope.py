@@ -51,9 +51,11 @@ def roll_back(session: Session) -> None:
     """
     Roll back a session and its transaction manager, which would otherwise try to commit the ended transaction later.
     """
-    if (events := _events_of(session)) is not None:
-        events.transaction_manager.abort()
-    session.rollback()
+    try:
+        if (events := _events_of(session)) is not None:
+            events.transaction_manager.abort()  # an explicit manager raises if it has no transaction
+    finally:
+        session.rollback()
 
 
 def refuse_managed(session: object) -> None:

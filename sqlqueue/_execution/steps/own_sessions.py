@@ -8,7 +8,6 @@ connections are noticed when they begin a transaction.
 from __future__ import annotations
 
 import asyncio
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -21,7 +20,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.addresses import is_same_database
-from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.connections.session_watch import WRITE, session_watcher
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
 from sqlqueue._database.patches.listeners import listen_once
@@ -31,12 +30,6 @@ from sqlqueue._model.runs.steps import StepFunction, current_step
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
 
 Owner: TypeAlias = Session | sa.Connection
-
-WRITE = re.compile(
-    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
-    r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
-    re.IGNORECASE | re.DOTALL,
-)
 
 _listened_to: WeakSet[sa.Connection] = WeakSet()
 _failed_to_end: WeakSet[sa.RootTransaction] = WeakSet()

@@ -19,6 +19,7 @@ from sqlqueue._model.deliveries.outcomes import DONE, Outcome
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import words_of
+from sqlqueue._producer.scoped_sessions import roll_back_scoped_sessions
 from sqlqueue._queue import parts_of
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.memory import memory_in_use
@@ -69,7 +70,9 @@ def serve(
 
 def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
     if run.delivery.name not in app.registry.async_names:
-        return run_delivery(app, run, timeouts=timeouts, loop=loop)
+        outcome = run_delivery(app, run, timeouts=timeouts, loop=loop)
+        roll_back_scoped_sessions(app.registry.scoped_sessions, run.held, outcome)
+        return outcome
     outcomes: list[Outcome] = []
     calls = loop.blocking_calls
     await_on(

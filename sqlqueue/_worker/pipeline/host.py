@@ -6,8 +6,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
+
+from sqlalchemy.orm import SessionTransaction
 
 from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._execution.checkpoints import save_checkpoint
@@ -17,6 +19,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Outcome
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._producer.scoped_sessions import open_transactions, roll_back_scoped_sessions
 from sqlqueue._queue import QueueParts
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.isolation.pool import ChildPool
@@ -71,6 +74,7 @@ class WorkerHost(Host):
         self._timeouts = Timeouts(on_stuck)
         self._loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail)
         self._owns_loop = loop is None
+        self._callers_transactions: Collection[SessionTransaction] = ()
         self._children = None if find_loader is None else ChildPool(settings, parts, find_loader, fail)
         self._async = AsyncJobs(settings, parts, self._timeouts, self._loop, fail)
 
@@ -104,10 +108,26 @@ class WorkerHost(Host):
         if name in self._registry.async_names:
             return self._async.run_and_wait(run)
         if self._in_main_thread is not None:
-            return self._in_main_thread(
-                partial(run_delivery, self._parts, run, timeouts=self._timeouts, loop=self._loop)
-            )
+            return self._in_main_thread(partial(self._call_and_clean_up, run))
         return run_delivery(self._parts, run, timeouts=self._timeouts, loop=self._loop)
+
+    def _call_and_clean_up(self, run: HandlerRun) -> Outcome:
+        outcome = run_delivery(self._parts, run, timeouts=self._timeouts, loop=self._loop)
+        self.clean_up(run.held, outcome)
+        return outcome
+
+    def clean_up(self, held: HeldJob, outcome: Outcome) -> None:
+        """
+        Roll back what a plain handler has left open in the scoped sessions of this thread.
+        """
+        if held.delivery.name not in self._registry.async_names:
+            roll_back_scoped_sessions(self._registry.scoped_sessions, held, outcome, self._callers_transactions)
+
+    def serve_caller(self) -> None:
+        """
+        Prepare to run one job in the thread of the application, whose open transactions are not the job's.
+        """
+        self._callers_transactions = open_transactions(self._registry.scoped_sessions)
 
     def start_async(self, run: HandlerRun, start_by: float, end: End) -> bool:
         """

@@ -168,17 +168,38 @@ class Slots:
         elif is_overdue or not self._start(jobs, now):
             self._return(jobs)
         elif held.delivery.chunk is not None:
-            for member, outcome in zip(jobs, run_chunk(self._registry, jobs, host, host.call), strict=True):
-                self._end(member, outcome)
+            self._run_chunk(jobs)
         else:
             run = HandlerRun(held, host)
             may_detach = not wait and held.delivery.name in self._registry.async_names
             if not (may_detach and host.start_async(run, start_by, self._end)):
-                self._end(held, host.call(run))
+                outcome = host.call(run)
+                self._end(held, outcome)
+                if self._registry.scoped_sessions:  # only now, as a listener of `JobAttempted` may commit
+                    host.clean_up(held, outcome)
         self._busy.pop()
         if len(self._busy) <= self._wake_at:
             self._wake_at = -1
             self._claim_wakeup.set()
+
+    def _run_chunk(self, jobs: list[HeldJob]) -> None:
+        """
+        Run a chunk, and clean up after each call of its handler. After the last call, the listeners come first.
+        """
+        last_call: tuple[HeldJob, Outcome] | None = None
+
+        def call(run: HandlerRun) -> Outcome:
+            nonlocal last_call
+            if last_call is not None:
+                self._host.clean_up(*last_call)
+            outcome = self._host.call(run)
+            last_call = (run.held, outcome)
+            return outcome
+
+        for member, outcome in zip(jobs, run_chunk(self._registry, jobs, self._host, call), strict=True):
+            self._end(member, outcome)
+        if last_call is not None:
+            self._host.clean_up(*last_call)
 
     def _return(self, jobs: list[HeldJob]) -> None:
         for held in jobs:
