@@ -16,7 +16,7 @@ from sqlqueue._database import database_of, is_temporary
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2, require_v2
 from sqlqueue._driver.states import fence
-from sqlqueue._model.deliveries.outcomes import NotStarted
+from sqlqueue._model.deliveries.outcomes import NotStarted, Release
 from sqlqueue._model.deliveries.own_headers import CHECKPOINT
 from sqlqueue._model.runs.halting import Halted, halt
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -63,6 +63,8 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     """
     if run.halted_by is not None:
         raise Halted
+    if run.saw_lost:  # the cursor may be past work that the handler has skipped
+        halt(run, Release())
     attempt = _attempt_after(run, cursor)
     write = partial(_write, run, cursor, attempt)
     try:

@@ -148,7 +148,8 @@ class _ChunkRun:
         # The queue's WithoutOverlapping could park only the first job.
         if lead.report.blocked_by is not None and not outcome.delay:
             outcome = replace(outcome, delay=RETRY_DELAY)
-        if outcome.failure is not None or outcome.status is Status.DISCARDED:
+        must_not_repeat = outcome.failure is not None and outcome.failure.reason is Reason.WORKER_LOST
+        if (outcome.failure is not None or outcome.status is Status.DISCARDED) and not must_not_repeat:
             for job in members:  # middleware may release the next call, or the worker may stop
                 job.learn(max_call=(len(members) + 1) // 2 if len(members) > 1 else min(job.findings.max_call, 1))
             if fault_of(len(members)) is Fault.UNKNOWN:

@@ -47,8 +47,8 @@ from sqlqueue.middleware.keys import free_key_at_start
 from .async_handlers.adapters import adapted, await_on
 from .async_handlers.event_loop import HandlerLoop
 from .async_handlers.greenlets import GREENLET_CALLS, await_only, greenlet_spawn
-from .judging import Origin, Raised, deciding_error, error_of_cut_off
-from .run_writes import raise_if_halted
+from .judging import Origin, Raised, deciding_error, ending_after_loss, error_of_cut_off
+from .run_writes import RETURNED_WHILE_STOPPING, raise_if_halted
 from .steps.own_sessions import OwnSessions
 from .steps.runner import RunSteps
 from .steps.task_states import current_handler
@@ -359,6 +359,8 @@ class HandlerCall:
             raise_outcome(result)
         if self.run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
+        if self.run.saw_stopping:
+            self._registry.warnings.warn_once(self._held.delivery, RETURNED_WHILE_STOPPING)
         if self.steps is not None:
             self.steps.handler_ended(None)
         if self._chunked and type(result) is ItemOutcomes:
@@ -422,6 +424,8 @@ class HandlerCall:
         elif run.halted_by is not None:
             error = deciding_error(run, error)
             self._origin = Origin.FINAL_HALT if run.is_halt_final else Origin.SURROUNDINGS
+        if run.saw_lost and not (self._is_committed or run.is_halt_final):
+            error, self._origin = ending_after_loss(error, self._origin, self._options)
 
         if error is not None and not self._is_committed:
             self._excuse_lack_of_connection(error)  # again, because this may be an error of middleware

@@ -39,7 +39,7 @@ from sqlqueue.errors import JobTimeout, StaleDelivery
 
 from .steps.history import StepFailed
 
-__all__ = ["Origin", "Raised", "deciding_error", "error_of_cut_off", "judge"]
+__all__ = ["Origin", "Raised", "deciding_error", "ending_after_loss", "error_of_cut_off", "judge"]
 
 ALWAYS_RETRIED = (Retry, Release, InvalidDelay, StaleDelivery)
 
@@ -55,6 +55,8 @@ class Origin(Enum):
     """The preparation, middleware, a checkpoint or the commit has raised it."""
     FINAL_HALT = auto()
     """A checkpoint or a step has ended the run with an error that another attempt cannot cure."""
+    LOST_LEASE = auto()
+    """A job that must not be repeated was told that its lease is lost."""
 
 
 class Raised(NamedTuple):
@@ -95,6 +97,21 @@ def error_of_cut_off(job: HeldJob, options: HandlerOptions) -> Exception:
     return Release()
 
 
+def ending_after_loss(
+    error: BaseException | None, origin: Origin, options: HandlerOptions
+) -> tuple[BaseException, Origin]:
+    """
+    What to judge a job by whose code was told that its lease is lost. It may have done any part of its work.
+    """
+    if options.on_worker_lost == "fail":
+        failure = Fail("its handler was told that its lease is lost, and it must not be repeated")
+        failure.__cause__ = None if type(error) is Release else error
+        return failure, Origin.LOST_LEASE
+    if error is None or issubclass(type(error), Discard):  # middleware may have swallowed our Release
+        return Release(), Origin.SURROUNDINGS
+    return error, origin
+
+
 def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcome:
     """
     Decide what becomes of the jobs of a call. Only a chunk has several.
@@ -115,7 +132,7 @@ def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcom
 
     options = registry.handler_options(delivery.name)
     if issubclass(kind, Fail):
-        reason = Reason.FAILED_BY_JOB
+        reason = Reason.WORKER_LOST if raised.origin is Origin.LOST_LEASE else Reason.FAILED_BY_JOB
         is_final = True
         fault = None
     elif raised.origin is Origin.FINAL_HALT or raised.advice is not None:

@@ -21,6 +21,7 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import chain
 
 __all__ = [
+    "RETURNED_WHILE_STOPPING",
     "halt_as_stale",
     "halt_if_stopping",
     "raise_if_halted",
@@ -29,6 +30,11 @@ __all__ = [
 ]
 
 T = TypeVar("T")
+
+RETURNED_WHILE_STOPPING = (
+    "has seen context.stopping, and then its handler or a step has returned, so that work counts as done: "
+    "if it has stopped early, raise Release instead"
+)
 
 
 def halt_as_stale(run: HandlerRun) -> NoReturn:

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlqueue._database.connections import zope
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._execution.async_handlers.greenlets import await_only, can_await, greenlet_spawn
-from sqlqueue._execution.run_writes import halt_as_stale
+from sqlqueue._execution.run_writes import RETURNED_WHILE_STOPPING, halt_as_stale
 from sqlqueue._execution.transactions.handler_sessions import HandlerSession
 from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
@@ -163,6 +163,7 @@ class StepCalls:
         if type(error) is TypeError and (mismatch := function.mismatch()) is not None:
             fail_job(self._run, TypeError(f"the arguments of the step {step.name!r} do not fit: {mismatch}"))
         if function.policy is not None and function.policy.counts(error) and not self._run.timed_out:
+            self._halt_if_stopped(function)  # or the stop would be stored as a failed try
             return
         if isinstance(error, Release | Retry | JobTimeout):
             self._errors.unstorable = error
@@ -193,6 +194,7 @@ class StepCalls:
     def _try(self, step: Step, function: StepFunction) -> Step:
         inputs = Inputs(function)
         token = current_step.set(function)
+        function.is_running = True
         try:
             if function.signature.session_type is not None:
                 return self._run_in_session(step, function, inputs, function)
@@ -200,6 +202,7 @@ class StepCalls:
                 value = function()
             return self._uncommitted.record(self._finished(step, function, inputs, value), owners)
         finally:
+            function.is_running = False
             current_step.reset(token)
 
     async def _try_async(self, step: Step, function: StepFunction) -> Step:
@@ -208,6 +211,7 @@ class StepCalls:
 
         inputs = Inputs(function)
         token = current_step.set(function)
+        function.is_running = True
         try:
             if function.signature.session_type is not None:
                 async with self._turns.lock:
@@ -219,14 +223,25 @@ class StepCalls:
             finished = self._finished(step, function, inputs, value)
             return await self._turns.record(partial(self._uncommitted.record, finished, owners))
         finally:
+            function.is_running = False
             current_step.reset(token)
 
+    def _halt_if_stopped(self, function: StepFunction) -> None:
+        """
+        A function that may have ended early because of `context.lost` is not recorded. Steps beside it still are.
+        """
+        if function.saw_lost or self._run.saw_lost_outside_steps:
+            halt(self._run, Release())
+
     def _finished(self, step: Step, function: StepFunction, inputs: Inputs, value: object) -> Step:
+        self._halt_if_stopped(function)
         try:
             raise_outcome(value)
         except TypeError:
             problem = f"the step {step.name!r} returned a {type(value).__name__} that is never run"
             fail_job(self._run, TypeError(f"{problem}: return a list, or use step_async() for an async function"))
+        if self._run.saw_stopping:
+            self._registry.warnings.warn_once(self._run.delivery, RETURNED_WHILE_STOPPING)
         sessions = self._run.sessions
         if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
             problem = f"the step {step.name!r} has left an enqueue() uncommitted"

@@ -250,14 +250,15 @@ class JobContext(_StepMethods):
         """
         True while the lease is gone, or may be: stop, another worker may run the job.
 
-        Unless it was cancelled it runs again, even if the handler returns after it has seen this.
+        Once any code has seen it be true, this run cannot complete the job, even if the lease is renewed later. The job
+        runs again, or fails if it has `on_worker_lost="fail"`.
         """
         if self._job is None:
             return self._lost
-        current = _current.get()
-        if current is self or current is self._job:
-            self._job.saw_lost = self._job.held.lost
-        return self._job.held.lost
+        is_lost = self._job.held.lost
+        if is_lost:
+            self._job.note_lost_seen()
+        return is_lost
 
     @lost.setter
     def lost(self, value: bool) -> None:
@@ -270,7 +271,7 @@ class JobContext(_StepMethods):
         """
         Why the lease is lost, as readable text. `"it was cancelled"` after a call of `queue.cancel`.
         """
-        return None if self._job is None else self._job.held.lost_because
+        return self._job.held.lost_because if self._job is not None and self.lost else None
 
     @property
     def shard(self) -> str | None:
@@ -325,8 +326,15 @@ class JobContext(_StepMethods):
     def stopping(self) -> bool:
         """
         True once the worker is shutting down. The next `checkpoint` then returns the job to the queue.
+
+        To stop at once, raise `Release`. A handler that returns has completed its job.
         """
-        return self._stopping if self._job is None else self._job.host.is_stopping
+        if self._job is None:
+            return self._stopping
+        is_stopping = self._job.host.is_stopping
+        if is_stopping:
+            self._job.saw_stopping = True
+        return is_stopping
 
     @property
     def cursor(self) -> Any:
@@ -579,14 +587,15 @@ class JobContext(_StepMethods):
     def renew(self) -> bool:
         """
         Extend the lease now, in addition to what the worker does by itself. Returns False if the job is not ours any
-        more: then stop.
+        more, or may not be: then stop. That answer counts like a true `lost`.
 
         This waits for the database. In an async handler await `renew_async`.
         """
         if (run := self._job) is None:
             raise RuntimeError("this job does not run under a lease: it was called directly")
         renewed = run.held.has_lock() or bool(run.shielded(run.host.renew)(run.held))
-        run.saw_lost = not renewed
+        if not renewed:
+            run.note_lost_seen()
         return renewed
 
     async def renew_async(self) -> bool:

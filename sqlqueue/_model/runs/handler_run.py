@@ -19,6 +19,7 @@ from sqlqueue._model.deliveries.throttles import Throttle
 
 from .collaborators import BlockingCaller, EnqueueSessions, RunTransaction, StepSource, TimeoutWatch
 from .held_job import HeldJob
+from .steps import current_step
 
 __all__ = ["HandlerRun", "Host", "Store"]
 
@@ -127,7 +128,11 @@ class HandlerRun:
     retried_error: type[BaseException] | None = None
     """The class of the last error after which a step is tried again. Middleware sees only a release."""
     saw_lost: bool = False
-    """The handler has asked whether the lease is lost, and the last answer was yes."""
+    """Its code was told that the lease is lost, and may have skipped work. A later renewal does not undo that."""
+    saw_lost_outside_steps: bool = False
+    """That code was not part of a running step, so it may have stopped any of them."""
+    saw_stopping: bool = False
+    """Its code was told that the worker is stopping."""
     fault: Fault | None = None
     """Whose fault it was that the handler's transaction was rolled back, or that the run got no connection."""
 
@@ -182,6 +187,17 @@ class HandlerRun:
         Whether the run has timed out or lost its job, or its worker has ended it.
         """
         return self.timed_out or self.held.lost or self.held.outcome is not None
+
+    def note_lost_seen(self) -> None:
+        """
+        Note that the calling code has been told that the lease is lost.
+        """
+        step = current_step.get()
+        if step is not None and step.run is self and step.is_running:
+            step.saw_lost = True
+        else:  # such as a thread pool, which does not inherit the current step
+            self.saw_lost_outside_steps = True
+        self.saw_lost = True
 
     def complete_arguments(self) -> dict[str, Any]:
         """

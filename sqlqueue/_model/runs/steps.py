@@ -249,6 +249,9 @@ class StepFunction:
         self.kwargs = kwargs
         self.run = run
         self.policy = policy
+        self.is_running = False
+        self.saw_lost = False
+        """Its code was told that the job's lease is lost."""
 
     def __call__(self, *session: object) -> Any:
         return self._function(*session, *self.args, **self.kwargs)
