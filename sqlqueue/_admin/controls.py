@@ -4,6 +4,7 @@ Controlling all workers through the database.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -29,7 +30,7 @@ from sqlqueue.errors import LockTimeout
 
 from .cutoffs import last_queued_id
 from .jobs.step_queries import StepInfo, open_waits
-from .tree_cancellation import TreeCancellation
+from .tree_cancellation import LOCK_PATIENCE, LOCK_PAUSE, TreeCancellation
 
 __all__ = ["Controls", "lock_open_waits"]
 
@@ -69,9 +70,18 @@ class Controls:
     def cancel(self, id: int) -> bool:
         """
         Move a job that waits or runs to the failed table. Returns False if there is none.
+
+        Claims, renewals and steps lock the job's row for a moment, so this waits for the lock.
         """
+        until = time.monotonic() + LOCK_PATIENCE
         with _naming_the_lock(id):
-            return self.transition(partial(cancel_job, id=check_id(id)))
+            while True:
+                try:
+                    return self.transition(partial(cancel_job, id=check_id(id)))
+                except LockTimeout:
+                    if time.monotonic() > until:
+                        raise
+                time.sleep(LOCK_PAUSE)
 
     def cancel_tree(self, id: int) -> bool:
         """

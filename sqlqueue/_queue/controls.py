@@ -51,7 +51,8 @@ class ControlMethods(HasParts):
                 cancelled. The result then says whether any job was cancelled.
 
         Raises:
-            LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.
+            LockTimeout: a transaction holds the job's row for more than three seconds, for example that of a
+                transactional handler on SQLite.
         """
         return self._parts.admin.controls.cancel_tree(id) if children else self._parts.admin.controls.cancel(id)
 

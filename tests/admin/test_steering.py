@@ -214,3 +214,22 @@ def test_a_cancel_beside_the_write_lock_of_sqlite_raises_a_lock_timeout(queue, e
         finally:
             sa.event.remove(sa.Engine, "engine_connect", give_up_soon)
     assert queue.cancel(id)
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_cancel_waits_for_a_claim_that_has_locked_the_row(queue, engine):
+    id = queue.job(name="a")(lambda: None).enqueue_now().id
+    jobs = queue.metadata.tables["sqlqueue_jobs"]
+    with engine.connect() as claim:
+        claim.execute(sa.select(jobs.c.id).where(jobs.c.id == id).with_for_update())
+
+        def end_claim(connection):  # the first try of the cancel has found the row locked
+            if connection is not claim:
+                claim.rollback()
+
+        sa.event.listen(sa.Engine, "rollback", end_claim)
+        try:
+            assert queue.cancel(id)
+        finally:
+            sa.event.remove(sa.Engine, "rollback", end_claim)
+    assert queue.failed.get(id).reason == Reason.CANCELLED
