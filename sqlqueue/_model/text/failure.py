@@ -5,11 +5,13 @@ Why a job failed, as text that every database can store.
 from __future__ import annotations
 
 import contextlib
+import gc
 import traceback
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
+from types import FrameType
 
 from .tracebacks import format_error, format_stack
 
@@ -238,7 +240,17 @@ def forget_variables(error: BaseException) -> None:
     """
     for link in chain(error):
         with contextlib.suppress(BaseException):
-            traceback.clear_frames(link.__traceback__)
+            for frame, _ in traceback.walk_tb(link.__traceback__):
+                if _has_ended(frame):
+                    frame.clear()
+
+
+def _has_ended(frame: FrameType) -> bool:
+    """
+    Before Python 3.13, clearing the frame of a suspended coroutine or generator closes it. That may be the task of a
+    client that other jobs share. The garbage collector tracks a frame only once its function has ended.
+    """
+    return gc.is_tracked(frame)
 
 
 def _hide_parameters(error: BaseException) -> None:
