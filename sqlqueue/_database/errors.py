@@ -15,6 +15,7 @@ from sqlqueue.errors import SqlQueueError
 
 __all__ = [
     "DATABASE_ERRORS",
+    "DRIVERS",
     "ErrorKind",
     "error_codes",
     "first_line",

@@ -10,13 +10,16 @@ name no others.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
+from types import SimpleNamespace
 from typing import Any
 from uuid import UUID
 
+from sqlqueue._database.errors import DRIVERS
 from sqlqueue._model.arguments.serialization import Serializer, read_value, write_value
 from sqlqueue._model.logs import log
 from sqlqueue._model.text.failure import NOT_RECORDED, STORED_MODULES, clean_text, words_of
@@ -29,6 +32,8 @@ MAX_VALUES = 20
 MAX_DEPTH = 3
 TYPED = (Decimal, UUID, date, datetime, timedelta)
 OS_ERROR_FIELDS = ("errno", "strerror", "filename")
+STATEMENT_ERROR = ["sqlalchemy.exc", "StatementError"]
+DRIVER_CODES = ("sqlstate", "pgcode", "pgerror")
 
 
 def store_error(error: BaseException, *, is_sensitive: bool, **details: int) -> str:
@@ -80,9 +85,11 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
             found = vars(error) | {name: getattr(error, name) for name in OS_ERROR_FIELDS if isinstance(error, OSError)}
             simple = [(name, value) for name, value in found.items() if _is_simple(value) or _is_list(name, value)]
             stored["attributes"] = dict(simple[:MAX_VALUES])
-            if len(error.args) <= MAX_VALUES and all(map(_is_simple, error.args)):
+            if len(error.args) <= MAX_VALUES and all(_is_simple(arg) or _is_record(arg) for arg in error.args):
                 stored["args"] = error.args
             stored |= _typed_attributes(found)
+            if any(module.startswith(DRIVERS) for module, _ in classes):
+                stored["diagnostics"] = _diagnostics(error)
         kept = {name for part in ("attributes", "enums", "typed") for name in stored.get(part, ())}
         stored["lost"] = [name for name in vars(error) if name not in kept and _is_for_handler(type(error), name)]
         # A repr may quote what is left out, such as the headers of a request.
@@ -104,6 +111,21 @@ def _typed_attributes(attributes: dict[str, Any]) -> dict[str, Any]:
             with suppress(ArgumentError):  # such as a naive datetime
                 typed[name] = write_value(Serializer(name, Any).encode(value))
     return {"enums": enums, "typed": typed}
+
+
+def _diagnostics(error: BaseException) -> dict[str, Any]:
+    """
+    What a driver keeps outside of its error's `__dict__`, such as psycopg's `diag`. Release 0.7 ignores this entry.
+    """
+    diagnostics = _simple_attributes(error, DRIVER_CODES)
+    if (diag := getattr(error, "diag", None)) is not None:
+        diagnostics["diag"] = _simple_attributes(diag, [name for name in dir(diag) if not name.startswith("_")])
+    return diagnostics
+
+
+def _simple_attributes(owner: object, names: Iterable[str]) -> dict[str, Any]:
+    values = {name: getattr(owner, name) for name in names if hasattr(owner, name)}
+    return {name: value for name, value in values.items() if _is_simple(value)}
 
 
 def _needs_type(name: str, value: Any) -> bool:
@@ -146,11 +168,21 @@ def _restored_attributes(stored: dict[str, Any], loaded: dict[tuple[str, str], l
             attributes[name] = loaded[module, enum][0](value)
     if "cause" in stored:
         attributes["__cause__"] = _restored(stored["cause"], loaded)
+        if STATEMENT_ERROR in stored["classes"]:  # SQLAlchemy raises it from the driver's error
+            attributes.setdefault("orig", attributes["__cause__"])
     return attributes
 
 
 def _is_simple(value: object) -> bool:
     return value is None or (type(value) in (bool, int, float, str) and len(str(value)) <= MAX_TEXT)
+
+
+def _is_record(value: Any) -> bool:
+    """
+    Whether a value is a short dict of strings, like the fields of the server's message in an error of pg8000.
+    """
+    is_record = type(value) is dict and all(type(part) is str for item in value.items() for part in item)
+    return is_record and len(str(value)) <= MAX_TEXT
 
 
 def _is_list(name: str, value: Any) -> bool:
@@ -175,6 +207,8 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
         "__repr__": lambda self: stored.get("repr") or BaseException.__repr__(self),
         **{attribute: _LostAttribute() for attribute in stored.get("lost", ())},
     }
+    for attribute, value in stored.get("diagnostics", {}).items():  # on the class, as the original's are read-only
+        body[attribute] = SimpleNamespace(**value) if attribute == "diag" else value
     error = Exception(message)
     bases: list[type] = []
     # Several classes can have one name, if a function makes them. A class that allows no subclass is instantiated
