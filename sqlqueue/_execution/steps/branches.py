@@ -27,7 +27,7 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 
 from .flights import Flights
 from .suspending import suspend
-from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_of
+from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_below, tasks_of
 
 __all__ = ["Branches"]
 
@@ -95,6 +95,7 @@ class Branches:
         self._raised_in: set[Task | None] = set()
         """The tasks that have had an error since new work last started."""
         self._raised_at = 0.0
+        self._clean_up_limit = BUSY_LIMIT
         self._awaited_at_error: list[asyncio.Future[Any]] = []
         """What the handler was awaiting then. `gather` would leave these tasks running."""
         self._error_positions: set[int] = set()
@@ -338,6 +339,8 @@ class Branches:
         self._awaited_at_error = [] if self._run.task is None else awaited_by(self._run.task)
         self._raised_in.update(waiter.task for waiter in self._errors)
         self._raised_at = _now()
+        if self._run.watch is not None:  # the pause must not use up the job's timeout
+            self._clean_up_limit = min(BUSY_LIMIT, max((self._run.watch.due - time.monotonic()) / 2, PAUSE))
         _release(self._errors)
         _release(self._parked)  # going on waiting is new work, so it stores the errors
         return 0
@@ -345,8 +348,7 @@ class Branches:
     def _start_work(self) -> float:
         has_caught = any(waiter.task is self._run.task or waiter.task in self._raised_in for waiter in self._starts)
         if self._raised_in and not has_caught:
-            may_clean_up = not self._has_returned and is_working(self._run.task)
-            left = self._raised_at + (BUSY_LIMIT if may_clean_up else PAUSE) - _now()
+            left = self._raised_at + (self._clean_up_limit if self._may_be_cleaning_up() else PAUSE) - _now()
             if left > 0:
                 return min(left, PAUSE)
         self._warn_if_overtaken()
@@ -354,6 +356,17 @@ class Branches:
         self._branches = {task for task in self._branches if not task.done()}
         _release(self._starts)
         return 0
+
+    def _may_be_cleaning_up(self) -> bool:
+        """
+        Whether an error may still be in an `except` or `finally` block, in its own task or on its way to the handler.
+        """
+        if self._has_returned:
+            return False
+        starting = [waiter.task for waiter in self._starts]
+        if find_busy([task for task in self._raised_in if task is not None], starting) is not None:
+            return True
+        return any(is_working(task) for task in tasks_below(self._run.task) if task not in starting)
 
     def _warn_if_overtaken(self) -> None:
         """

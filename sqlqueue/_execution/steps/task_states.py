@@ -17,7 +17,16 @@ from sqlqueue._execution.time_limits.timeouts import frames_of_coroutine
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import current_step
 
-__all__ = ["Task", "awaited_by", "current_handler", "find_busy", "is_inside_timeout", "is_working", "tasks_of"]
+__all__ = [
+    "Task",
+    "awaited_by",
+    "current_handler",
+    "find_busy",
+    "is_inside_timeout",
+    "is_working",
+    "tasks_below",
+    "tasks_of",
+]
 
 Future: TypeAlias = "asyncio.Future[Any]"
 Task: TypeAlias = "asyncio.Task[Any]"
@@ -64,6 +73,20 @@ def find_busy(tasks: Iterable[Future], parked: Iterable[Task | None]) -> Future 
                 return future
             unseen += awaited
     return None
+
+
+def tasks_below(task: Task | None) -> set[Task]:
+    """
+    A task, and all tasks that it awaits, directly or through others.
+    """
+    seen: set[Future] = set()
+    unseen: list[Future] = [] if task is None else [task]
+    while unseen:
+        future = unseen.pop()
+        if future not in seen:
+            seen.add(future)
+            unseen += awaited_by(future)
+    return {future for future in seen if isinstance(future, asyncio.Task)}
 
 
 def awaited_by(future: Future) -> list[Future]:

@@ -577,7 +577,7 @@ def test_a_task_that_has_caught_an_error_may_wait_for_the_next_step_of_another(s
 
         await together(first(), second())
 
-    start_async(shop, flow, timeout=9)  # less than the pause for a handler that cleans up
+    start_async(shop, flow, timeout=4)  # the pause for a task that may be cleaning up takes half of it
     assert statuses(shop.drain()) == ["done"]
 
 
