@@ -302,6 +302,7 @@ __all__ = [
     "held",
     "in_flight",
     "is_failover",
+    "is_lost",
     "job_source",
     "journal",
     "judge",
@@ -642,3 +643,8 @@ def hurry_periodic_work(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
 
     monkeypatch.setattr("sqlqueue._worker.services.Periodic", lambda environment, tasks: Periodic(environment, list(map(hurried, tasks))))
     return runs
+
+
+def is_lost(context: JobContext) -> bool:
+    """`context.lost` for an onlooker. Reading the property would keep the run from completing its job."""
+    return run_of(context).held.lost

@@ -308,7 +308,7 @@ def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, d
             in_threads(10, lambda number: eventually(contexts[number].renew))
         worker.step("renewer")
         assert not any(context.lost for context in contexts)
-    assert worker.counts == {"done": 10}
+    assert worker.counts == {"released": 10}, "each handler was told to stop, but still holds its job"
     assert sorted(context.id for context in contexts) == ids
     tight.close()
 

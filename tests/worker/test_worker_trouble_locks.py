@@ -16,7 +16,7 @@ from sqlalchemy import Engine, create_engine, make_url
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.testing import Clock
-from tests.support.internals import own_database, shorten_lock_waits, tables_of, transactions
+from tests.support.internals import is_lost, own_database, shorten_lock_waits, tables_of, transactions
 from tests.support.rows import before_each, can_lock_rows, holding, lock_of
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
@@ -112,7 +112,7 @@ def test_a_file_that_another_process_has_locked_for_longer_than_the_lease(queue:
         worker.now += 7
         with locked_by_another_process(database):
             worker.step("renewer")
-        assert contexts[0].lost
+        assert is_lost(contexts[0])
     assert worker.counts == {"done": 1}
     assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 

@@ -8,6 +8,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from tests.support.internals import is_lost
 from tests.support.simulation.history import LIMITS, TWO_SECONDS, Batch, Job, Run
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def _check_lost(world: World, run: Run) -> None:
     worker, since = lease.worker, now - TWO_SECONDS
     if run.context is None or worker.has_handed_back:
         return
-    if run.context.lost:
+    if is_lost(run.context):
         assert lease.cancelled_at or not worker.is_healthy(lease.claimed_at - worker.lease), f"W1 context.lost is set during {lease}"
     elif lease.cancelled_at is not None:
         assert lease.cancelled_at > since or not worker.is_healthy(since), f"W7 the handler of {run.job} is not told of its cancellation"

@@ -27,6 +27,7 @@ from tests.support.internals import (
     Slots,
     after,
     again_in,
+    is_lost,
     now,
     own_database,
     renewing,
@@ -195,7 +196,7 @@ def test_a_renewal_without_an_answer_is_noticed_by_the_clock(queue: Queue, handl
     with working(queue, concurrency=1, lease=LEASE) as worker:
         handler.gate.await_arrivals()
         assert asked.wait(PATIENCE)
-        eventually(lambda: handler.contexts[0].lost)
+        eventually(lambda: is_lost(handler.contexts[0]))
         assert not answer.is_set()
         handler.gate.open()
         answer.set()
@@ -278,9 +279,9 @@ def test_a_job_goes_on_after_a_database_that_was_away_for_longer_than_its_lease(
         with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
             worker.now += 4
             worker.advance(0)
-            assert contexts[0].lost
+            assert is_lost(contexts[0])
         Clock(queue).advance(3600)
-        worker.run_until(lambda: not contexts[0].lost, within=1)
+        worker.run_until(lambda: not is_lost(contexts[0]), within=1)
         assert jobs(observer, queue)[0]["reserved_until"] > began
     assert worker.counts == {"done": 1}
     assert len(contexts) == 1
@@ -359,7 +360,7 @@ def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(queue: Qu
     with SteppedWorker(queue, concurrency=2, lease=6) as worker, held_at(handler.gate, worker, 2):
         with holding(engine, lock_of(table, table.c.id == locked)):
             worker.advance(7)
-        assert {context.id: context.lost for context in handler.contexts} == {locked: True, free: False}
+        assert {context.id: is_lost(context) for context in handler.contexts} == {locked: True, free: False}
     assert worker.counts == {"done": 2}
 
 
