@@ -22,7 +22,7 @@ from .dialects.base import (
     schema_of,
     table_name,
 )
-from .dialects.failover import failover_during, follow_failovers
+from .dialects.failover import disconnect_during, failover_during, follow_failovers
 from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index
 from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
 from .dialects.sqlite import READS
@@ -63,6 +63,7 @@ __all__ = [
     "database_label",
     "database_of",
     "delete_by_keys",
+    "disconnect_during",
     "failover_during",
     "first_line",
     "follow_failovers",

@@ -40,7 +40,7 @@ from sqlqueue._model.text.failure import chain
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue._producer.run_sessions import sessions_of
 from sqlqueue._producer.scoped_sessions import watch_writes
-from sqlqueue.errors import JobTimeout
+from sqlqueue.errors import JobTimeout, UnknownJob
 from sqlqueue.middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 from sqlqueue.middleware.keys import free_key_at_start
 
@@ -429,6 +429,8 @@ class HandlerCall:
 
         if error is not None and not self._is_committed:
             self._excuse_lack_of_connection(error)  # again, because this may be an error of middleware
+            if type(error) is UnknownJob and run.host.expects_deploys and not self._registry.knows(run.delivery.name):
+                run.fault = blame(self._registry, self.jobs, Fault.UNKNOWN_JOB)
             if self._held.report.started is not None:
                 self._note_end()
             return Raised(error, self._origin, run.fault, advice, failed_steps, run.is_sensitive)

@@ -45,7 +45,7 @@ SETUP_RETRY_DELAY = 5.0
 LOST_RUN_DELAY = 10.0  # with the free retries, longer than the locks of a vanished worker last with the default lease
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
 RESOURCE_BACKOFF = Exponential(base=1, cap=60, jitter=0)
-"""Applies while a worker lacks what the job needs: a connection, or an encryption key."""
+"""Applies while a worker lacks what the job needs: a connection, its code, or an encryption key."""
 OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
 """Applies while a broker does not accept a message."""
 MIN_REFUSED_DELAY = 0.25
@@ -54,8 +54,10 @@ WAIT_REASONS = {
     Fault.UNKNOWN: "failed call of its chunk",
     Fault.CONFLICT: "conflict with another transaction",
     Fault.FAILOVER: "failover",
+    Fault.DISCONNECT: "lost connection",
     Fault.LOST_RUN: "lock timeout beside a vanished worker",
     Fault.NO_CONNECTION: "lack of connections",
+    Fault.UNKNOWN_JOB: "worker without its code",
 }
 
 
@@ -74,7 +76,7 @@ def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> F
     Decide whose fault the error of one call was.
 
     Args:
-        cause: a conflict, a failover, a lost run or a lack of connections, if the error came from one.
+        cause: the outside cause of the error, if it has one.
     """
     if cause is None or not all(_may_retry_for_free(registry, job, cause) for job in jobs):
         return fault_of(len(jobs))
@@ -85,8 +87,9 @@ def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
     starts_once = job.delivery.max_attempts == 1 or registry.handler_options(job.delivery.name).on_worker_lost == "fail"
     starts_once |= registry.is_task(job.delivery.name)  # its library has decided on the error already
     # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual
-    # promises.
-    return job.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
+    # promises. An unknown job has not started.
+    may_start_again = not starts_once or cause in (Fault.FAILOVER, Fault.UNKNOWN_JOB)
+    return may_start_again and job.findings.free_retries < MAX_FREE_RETRIES
 
 
 def use_attempt(
@@ -119,7 +122,8 @@ def retry_for_free(
         delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
         count = max(job.findings.free_retries for job in jobs) + 1
-        policy = RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name)
+        is_lacking = fault in (Fault.NO_CONNECTION, Fault.UNKNOWN_JOB)
+        policy = RESOURCE_BACKOFF if is_lacking else registry.backoff(jobs[0].delivery.name)
         delay = delay_after(policy, count)
         if fault is Fault.CONFLICT:
             delay = min(delay, CONFLICT_BACKOFF(count))

@@ -39,6 +39,7 @@ class KitHost(WorkerHost):
     def __init__(self, queue: Queue, settings: Settings, parts: QueueParts, renew: Callable[[HeldJob], bool]) -> None:
         super().__init__(settings, parts, renew)
         self.worker = None  # the test's connections stay as they are
+        self.expects_deploys = False
         self.open_session = self._open_session
         self.errors: dict[HeldJob, BaseException] = {}
         self.stops_at_checkpoints = False

@@ -417,10 +417,15 @@ def note_settlement(journal: Journal, record: logging.LogRecord) -> bool:
 
 def note_refusal(journal: Journal, context: sa.engine.ExceptionContext) -> None:
     """
-    Note a run whose transaction was refused by a former primary.
+    Note a run whose transaction was refused by a former primary, or has lost its connection.
     """
-    if (run := current_run.get()) is not None and is_failover(context.sqlalchemy_exception):
+    if (run := current_run.get()) is None:
+        return
+    error = context.sqlalchemy_exception
+    if is_failover(error):
         journal.note("refused", run=run, refused=True)
+    elif isinstance(context.original_exception, ConnectionError) or context.is_disconnect or (error and kind_of(error) is ErrorKind.LOST):
+        journal.note("disconnected", run=run, disconnected=True)
 
 
 def note_conflict(journal: Journal, context: sa.engine.ExceptionContext) -> None:

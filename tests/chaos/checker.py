@@ -76,6 +76,8 @@ class Run:
     """When the handler was entered."""
     refused: bool = False
     """A former primary refused its transaction."""
+    disconnected: bool = False
+    """Its transaction lost its connection."""
     interrupted: float | None = None
     """When the task of an async handler was cancelled."""
     is_follower: bool = False
@@ -314,7 +316,7 @@ def read_journals(folder: Path) -> Journals:
         match note.pop("what"):
             case "entered":
                 runs[note.pop("run")] = note
-            case "left" | "refused":
+            case "left" | "refused" | "disconnected":
                 runs[note.pop("run")] |= note
             case "retried":
                 journals.retries.setdefault(note["push"], []).append(note["began"])
@@ -637,7 +639,8 @@ def each_life(evidence: Evidence) -> Iterator[tuple[str, list[Run]]]:
 
 def check_attempts(evidence: Evidence) -> Iterator[Violation]:
     """
-    An attempt starts once, unless it was given back: by Release, after a failover, or by a worker that a second signal cut short.
+    An attempt starts once, unless it was given back: by Release, after a failover or a lost connection, or by a worker that a second
+    signal cut short.
     """
     for push, life in each_life(evidence):
         most = evidence.pushes[push]["max_attempts"] if push in evidence.pushes else 0
@@ -652,7 +655,8 @@ def check_attempts(evidence: Evidence) -> Iterator[Violation]:
 
 
 def _gave_back(before: Run, after: Run, incidents: Incidents) -> bool:
-    return before.refused or before.worker in incidents.cut_short or (before.outcome == RELEASED and before.had_ended(after.entered))
+    is_released = before.outcome == RELEASED and before.had_ended(after.entered)
+    return before.refused or before.disconnected or before.worker in incidents.cut_short or is_released
 
 
 def check_outages(evidence: Evidence) -> Iterator[Violation]:

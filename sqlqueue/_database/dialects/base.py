@@ -190,6 +190,8 @@ class Database(ABC):
     grant_advice: ClassVar[str] = ""
     """How to allow a user to see and end the sessions of others."""
     may_lack_named_locks: ClassVar[bool] = False
+    ping_query: ClassVar[str] = "SELECT 1"
+    """Shows that a connection is alive. It takes no snapshot, so a handler can still set its isolation level."""
     listener_session_query: ClassVar[str] = ""
     """Returns the id of the server's session, where a listener needs one to itself."""
     builds_indexes_concurrently: ClassVar[bool] = False

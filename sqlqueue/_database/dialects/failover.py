@@ -2,7 +2,7 @@
 Drops pooled connections to a server that is no longer the primary.
 
 Such connections stay open and answer pings, so a pool would keep them for ever. New connections lead to the new
-primary.
+primary. This module also notes which transactions a failover or a lost connection has ended.
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ from weakref import WeakSet
 
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
-from sqlqueue._database.errors import is_failover, note_failed_connect
+from sqlqueue._database.errors import ErrorKind, is_failover, kind_of, note_failed_connect
 from sqlqueue._database.patches.listeners import listen_once
 
-__all__ = ["failover_during", "follow_failovers"]
+__all__ = ["disconnect_during", "failover_during", "follow_failovers"]
 
 _refusals: WeakSet[Transaction] = WeakSet()
+_disconnects: WeakSet[Transaction] = WeakSet()
 
 
 def follow_failovers(engine: Engine) -> None:
@@ -34,8 +35,27 @@ def failover_during(transaction: Transaction | None) -> bool:
     return transaction is not None and transaction in _refusals
 
 
+def disconnect_during(transaction: Transaction | None) -> bool:
+    """
+    Whether this transaction has lost its connection, even if the error was caught.
+    """
+    return transaction is not None and transaction in _disconnects
+
+
+def _note_disconnect(context: ExceptionContext) -> None:
+    transaction = None if context.connection is None else context.connection.get_transaction()
+    error = context.sqlalchemy_exception
+    if error is None:  # asyncpg's may be unwrapped. A timeout or a cancellation is the caller's own doing
+        is_lost = isinstance(context.original_exception, ConnectionError)
+    else:
+        is_lost = context.is_disconnect or kind_of(error) is ErrorKind.LOST
+    if is_lost and transaction is not None:
+        _disconnects.add(transaction)
+
+
 def _disconnect_after_failover(context: ExceptionContext) -> None:
     note_failed_connect(context)
+    _note_disconnect(context)
     connection = context.connection
     if connection is None or connection.get_execution_options().get("postgresql_readonly"):
         return

@@ -102,6 +102,7 @@ class PostgreSQL(Database):
     writes_two_tables = True
     walks_dead_rows = True
     builds_indexes_concurrently = True
+    ping_query = "SHOW server_version"
     listener_session_query = "SELECT pg_backend_pid()"
     pooler_advice = (
         "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000"

@@ -17,7 +17,7 @@ from sqlqueue._execution.run_writes import RETURNED_WHILE_STOPPING, halt_as_stal
 from sqlqueue._execution.transactions.handler_sessions import HandlerSession
 from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
-from sqlqueue._model.deliveries.findings import EXCUSED
+from sqlqueue._model.deliveries.findings import EXCUSED, Fault
 from sqlqueue._model.deliveries.outcomes import Release, Retry, cause_of
 from sqlqueue._model.faults import blame
 from sqlqueue._model.jobs.registry import Registry
@@ -288,6 +288,7 @@ class StepCalls:
             if isinstance(error, StaleDelivery) and not is_own_error:
                 halt_as_stale(run)
             if not (recorded and self._was_committed(step.name)):
+                is_own_error &= run.fault is not Fault.DISCONNECT  # not even when no free retry is left
                 run.fault = blame(self._registry, [run.held], run.fault)
                 if run.fault in EXCUSED or run.is_halt_final or not is_own_error:
                     halt(run, error)

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session
 
-from sqlqueue._database import ErrorKind, database_of, failover_during, is_temporary, kind_of
+from sqlqueue._database import ErrorKind, database_of, disconnect_during, failover_during, is_temporary, kind_of
 from sqlqueue._database.connections.addresses import Likeness
 from sqlqueue._database.connections.sessions import producer_connection
 from sqlqueue._database.dialects.orphans import mark, unmark
@@ -298,6 +298,8 @@ def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transacti
     is_conflict = any(is_serialization_failure(link) for link in chain(error))
     if failover_during(transaction):
         run.fault = Fault.FAILOVER
+    elif disconnect_during(transaction) and not run.timed_out:
+        run.fault = Fault.DISCONNECT
     else:
         run.fault = Fault.CONFLICT if is_conflict else None
     if run.fault is None and any(map(is_lock_timeout, chain(error))) and _may_follow_lost_run(run):
@@ -378,6 +380,9 @@ def _begin(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"
             )
+        # Such a job gets no second start, so it must not start on a connection from before a restart of the database.
+        if delivery.max_attempts == 1 and is_on_own_connection and not is_locked:
+            connection.exec_driver_sql(database_of(connection.dialect).ping_query).close()
     except BaseException as error:
         if opened is not None:
             opened.close()

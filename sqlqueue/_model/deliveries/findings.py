@@ -21,15 +21,19 @@ class Fault(Enum):
     """The database has rolled back the handler's transaction in favour of another."""
     FAILOVER = auto()
     """The server of the handler's transaction is no longer the primary."""
+    DISCONNECT = auto()
+    """The transaction that the queue has given to a handler or a step has lost its connection."""
     LOST_RUN = auto()
     """The handler's wait for a lock has timed out, while a vanished worker may still have held it."""
     NO_CONNECTION = auto()
     """The handler has started, and then could not open a connection."""
+    UNKNOWN_JOB = auto()
+    """This worker has no code for the job, as during a deploy."""
     QUEUE = auto()
     """The queue could not start the handler."""
 
 
-EXCUSED = (Fault.CONFLICT, Fault.FAILOVER, Fault.LOST_RUN, Fault.NO_CONNECTION, Fault.QUEUE)
+EXCUSED = frozenset(Fault) - {Fault.OWN, Fault.UNKNOWN}
 """The handler's error is retried for free, whatever it is."""
 
 

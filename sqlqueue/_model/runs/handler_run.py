@@ -66,6 +66,8 @@ class Host(Protocol):
     is_stopping: bool = False
     is_child: bool = False
     """Its process may be killed in the middle of a run."""
+    expects_deploys: bool = False
+    """A job with an unknown name gets free retries, because a worker with newer code may take it."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let every job pass, as in `queue.inline()`."""
     test_connection: Any = None

@@ -62,6 +62,7 @@ class WorkerLink(Host):
             while_idle()
         held = HeldJob(Delivery(*run.delivery), run.confirmed)
         self.is_stopping = False
+        self.expects_deploys = run.expects_deploys
         self._progress_interval = 0.0 if run.wants_all_progress else SYNC_SECONDS
         self.timeout_at = math.inf
         self._next_progress = 0.0

@@ -41,10 +41,11 @@ class Run(NamedTuple):
     confirmed: float
     """When its lease was last confirmed. The monotonic clock is the same for all processes of a host."""
     wants_all_progress: bool
+    expects_deploys: bool
 
     @classmethod
-    def of(cls, held: HeldJob, *, wants_all_progress: bool) -> Run:
-        return cls(_all_fields(held.delivery), held.confirmed, wants_all_progress)
+    def of(cls, held: HeldJob, *, wants_all_progress: bool, expects_deploys: bool) -> Run:
+        return cls(_all_fields(held.delivery), held.confirmed, wants_all_progress, expects_deploys)
 
 
 class RunState(NamedTuple):

@@ -48,7 +48,8 @@ class IsolatedRun:
         self.is_too_large = False
 
     def run(self, *, wants_all_progress: bool) -> Outcome:
-        self._child.channel.send(Run.of(self._held, wants_all_progress=wants_all_progress))
+        run = Run.of(self._held, wants_all_progress=wants_all_progress, expects_deploys=self._host.expects_deploys)
+        self._child.channel.send(run)
         if (finished := self._serve()) is None:
             return self._judge_death()
         self.is_too_large = finished.is_too_large

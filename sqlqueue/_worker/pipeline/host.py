@@ -66,6 +66,7 @@ class WorkerHost(Host):
         self.worker = settings.name
         self._name = settings.name
         self.pid = os.getpid()
+        self.expects_deploys = not settings.stop_when_empty
         self._parts = parts
         self._registry = parts.registry
         self._listeners = parts.listeners
@@ -125,8 +126,9 @@ class WorkerHost(Host):
 
     def serve_caller(self) -> None:
         """
-        Prepare to run one job in the thread of the application, whose open transactions are not the job's.
+        Prepare to run a single job in the thread of the application, whose open transactions are not the job's.
         """
+        self.expects_deploys = False
         self._callers_transactions = open_transactions(self._registry.scoped_sessions)
 
     def start_async(self, run: HandlerRun, start_by: float, end: End) -> bool:

@@ -139,7 +139,7 @@ def test_a_disconnect_at_the_statement_is_translated_and_empties_the_pool(queue,
     def job(context: JobContext, connection: sa.Connection):
         write(connection)
         drivers.append(connection.connection.dbapi_connection)
-        if context.attempt == 1:
+        if len(drivers) == 1:
             with engine.connect() as other:
                 drivers.append(other.connection.dbapi_connection)
             cut(observer)(connection)

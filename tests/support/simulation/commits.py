@@ -33,6 +33,7 @@ RESOLUTION = 0.002
 HAND_BACK_DELAY = 5.0
 LOCKED_KEY_DELAY = 2.0
 FREE_DELAY = 1.0
+LONGEST_DEPLOY_DELAY = 60.0
 """Until a job that could not start is due again, more or less a quarter."""
 UP_TO = "released within"
 """A settlement whose delay may be shorter."""
@@ -392,7 +393,8 @@ class Commit:
         options += [(UP_TO, BACKOFF)] * (run is None and worker.application.lacked_keys_until >= lease.claimed_at)
         match run.ending if run else "not started":
             case "not started" | "waited":
-                options += [("released", 0), ("released", FREE_DELAY), *waits_for_broker] + failed_attempt * (job.handler == UNKNOWN)
+                options += [("released", 0), ("released", FREE_DELAY), *waits_for_broker]
+                options += self._after_unknown_name(job, failed_attempt) if job.handler == UNKNOWN else []
             case "done" | "discard":
                 options += [("done", 0)]
             case "raise" | "told" | "resend":  # only its library retries a task
@@ -404,7 +406,7 @@ class Commit:
             case "release" | "throttled":
                 options += again("released", RELEASE_DELAY)
             case "lost":
-                options += again("released", 0)
+                options += [("worker_lost", 0)] if job.is_not_repeated else again("released", 0)
             case "fail":
                 options += [("failed_by_job", 0)] * (job.is_bad or not job.is_message)
             case "confirmed":  # it is sent again if one before it in its key has no answer
@@ -419,6 +421,10 @@ class Commit:
             is_alone = run is None or run.size == 1
             options += [("released", 0), ("released", FREE_DELAY), *(failed_attempt if is_alone else [("released", BACKOFF)])]
         return options
+
+    def _after_unknown_name(self, job: Job, failed_attempt: list[tuple[str, float]]) -> list[tuple[str, float]]:
+        """It uses no attempt before it has had all its free retries."""
+        return [(UP_TO, LONGEST_DEPLOY_DELAY)] + failed_attempt * (len(job.leases) > FREE_RETRIES)
 
     def _after_conflict(self, job: Job, failed_attempt: list[tuple[str, float]]) -> list[tuple[str, float]]:
         """A conflict is free a limited number of times, but gives a job with one attempt no second start."""

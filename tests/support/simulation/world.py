@@ -21,7 +21,7 @@ from tests.support.internals import database_of, faults, journal, relay_sender, 
 from tests.support.simulation import audits, commits, keys, locks, tasks
 from tests.support.simulation.application import Application
 from tests.support.simulation.faults import FAULTS
-from tests.support.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, History
+from tests.support.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, UNKNOWN, History
 from tests.support.simulation.network import Network
 from tests.support.simulation.operators import OPERATORS
 from tests.support.simulation.scheduler import Process, Scheduler, Thread, VirtualLock
@@ -39,6 +39,8 @@ AUDIT_EVERY = 0.1
 MAX_QUEUED = 150
 """Producers wait while there are more jobs."""
 PATIENCE = 300.0
+DEPLOY = 303.0
+"""The free retries of a job with an unknown name take this long."""
 OLD_SNAPSHOT_SEEDS = range(2000, 3000)
 """And every other one of the new seeds. It matters on PostgreSQL only."""
 LOCKED_KEY_SEEDS = range(3000, 4000)
@@ -230,7 +232,8 @@ class World:
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         while not condition():
-            assert self.scheduler.now < PATIENCE, f"I1 I4 it takes too long until {what}: {list(self.history.queued.values())}"
+            patience = PATIENCE + DEPLOY * any(job.handler == UNKNOWN for job in self.history.jobs.values())
+            assert self.scheduler.now < patience, f"I1 I4 it takes too long until {what}: {list(self.history.queued.values())}"
             self.scheduler.sleep(AUDIT_EVERY)
 
     def _is_quiet(self) -> bool:
