@@ -40,6 +40,7 @@ from tests.support.startup import python_path
 
 if TYPE_CHECKING:
     from sqlqueue import Queue, Worker
+    from tests.support.releases import Release
     from tests.support.reuse import Reuse
 
 # Failed assertions of helpers show their values too. A module that is already imported can no longer be rewritten.
@@ -380,6 +381,16 @@ def observer(database: Database) -> Iterator[Engine]:
     engine = create_engine(database.url, isolation_level="AUTOCOMMIT")
     yield engine
     engine.dispose()
+
+
+@pytest.fixture(scope="session")
+def built(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Callable[[str], Release]:
+    """Returns a release by its name. All processes share the builds."""
+    from tests.support.releases import build_once
+
+    own = tmp_path_factory.getbasetemp()
+    common = own.parent if hasattr(request.config, "workerinput") else own
+    return lambda name: build_once(name, common / f"release-{name}")
 
 
 @pytest.fixture(scope="session")
