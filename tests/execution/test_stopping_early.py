@@ -101,13 +101,14 @@ def test_a_job_that_never_asks_is_done(shop, outage):
 
 def test_the_writes_of_a_step_that_has_stopped_are_rolled_back(shop, outage):
     def notify(context: JobContext, session: Session):
-        follower.push(session)
         with outage(context):
-            return context.lost
+            follower.push(session, is_complete=not context.lost)
 
-    follower = shop.job(name="follower")(lambda: None)
+    followed = []
+    follower = shop.job(name="follower")(lambda is_complete: followed.append(is_complete))
     start(shop, lambda context: context.step("notify", notify))
-    assert sorted((run.name, run.status) for run in shop.drain()) == [("flow", "done"), ("flow", "released"), ("follower", "done")]
+    assert sorted(statuses(shop.drain())) == ["done", "done", "released"]
+    assert followed == [True]
 
 
 @pytest.mark.parametrize("store", ["step", "checkpoint"])

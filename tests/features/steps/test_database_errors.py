@@ -191,11 +191,13 @@ def test_a_job_with_one_attempt_does_not_start_on_a_dead_connection(queue, datab
         write(session, "booked")
 
     with Network(database.url) as network, Queue(engine := sa.create_engine(network.url)) as shop:
-        shop.job(name="book", max_attempts=1)(book).enqueue_now()
-        engine.connect().close()
+        job = shop.job(name="book", max_attempts=1)(book)
+        job.enqueue_now()
+        assert statuses(shop.drain()) == ["done"]  # which leaves a connection in the pool
+        job.enqueue_now()
         network.refuse()
         network.heal()
         assert statuses(shop.drain()) == ["retrying"]
         Clock(shop).advance(2)
-        assert (statuses(shop.drain()), starts, written()) == (["done"], [1], ["booked"])
+        assert (statuses(shop.drain()), starts, written()) == (["done"], [1, 1], ["booked", "booked"])
         engine.dispose()
