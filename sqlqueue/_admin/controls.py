@@ -67,19 +67,20 @@ class Controls:
     def restart_workers(self) -> None:
         self._database.change(store.set_control, store.RESTART)
 
-    def cancel(self, id: int) -> bool:
+    def cancel(self, id: int, *, patience: float = LOCK_PATIENCE) -> bool:
         """
         Move a job that waits or runs to the failed table. Returns False if there is none.
 
-        Claims, renewals and steps lock the job's row for a moment, so this waits for the lock.
+        Args:
+            patience: seconds to wait for the job's row, which claims, renewals and steps lock for a moment.
         """
-        until = time.monotonic() + LOCK_PATIENCE
+        until = time.monotonic() + patience
         with _naming_the_lock(id):
             while True:
                 try:
                     return self.transition(partial(cancel_job, id=check_id(id)))
                 except LockTimeout:
-                    if time.monotonic() > until:
+                    if time.monotonic() >= until:
                         raise
                 time.sleep(LOCK_PAUSE)
 

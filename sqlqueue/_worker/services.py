@@ -150,7 +150,8 @@ class Services:
         database = parts.database
         consumer = self.consumer
         clock = environment.clock
-        cancel = Controls(database, parts.registry, consumer.repairs.follow_up).cancel
+        # Waiting for one locked job would delay all pauses and cancellations.
+        cancel = partial(Controls(database, parts.registry, consumer.repairs.follow_up).cancel, patience=0)
         has_isolated_jobs = cache(self.host.has_isolated_jobs)
         self.controls = Steering(
             database, self.pulse, consumer.finder, self.in_flight, restart, wake, has_isolated_jobs, cancel
