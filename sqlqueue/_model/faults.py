@@ -71,24 +71,25 @@ def fault_of(jobs: int) -> Fault:
     return Fault.OWN if jobs == 1 else Fault.UNKNOWN
 
 
-def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> Fault:
+def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None, *, is_repeatable: bool = False) -> Fault:
     """
     Decide whose fault the error of one call was.
 
     Args:
         cause: the outside cause of the error, if it has one.
+        is_repeatable: the work that has failed may run again, even in a job that starts only once.
     """
-    if cause is None or not all(_may_retry_for_free(registry, job, cause) for job in jobs):
+    # After a failover even those jobs run again, as the manual promises. An unknown job has not started.
+    is_repeatable |= cause in (Fault.FAILOVER, Fault.UNKNOWN_JOB)
+    if cause is None or not all(_may_retry_for_free(registry, job, is_repeatable) for job in jobs):
         return fault_of(len(jobs))
     return cause
 
 
-def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
+def _may_retry_for_free(registry: Registry, job: HeldJob, is_repeatable: bool) -> bool:
     starts_once = job.delivery.max_attempts == 1 or registry.handler_options(job.delivery.name).on_worker_lost == "fail"
     starts_once |= registry.is_task(job.delivery.name)  # its library has decided on the error already
-    # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual
-    # promises. An unknown job has not started.
-    may_start_again = not starts_once or cause in (Fault.FAILOVER, Fault.UNKNOWN_JOB)
+    may_start_again = is_repeatable or not starts_once  # a handler may have effects outside its transaction
     return may_start_again and job.findings.free_retries < MAX_FREE_RETRIES
 
 
@@ -129,11 +130,21 @@ def retry_for_free(
             delay = min(delay, CONFLICT_BACKOFF(count))
     outcomes = []
     for job in jobs:
-        # A job must not miss its deadline for a fault that is not its own.
-        pause = 0.0 if job.delivery.expires_within(delay) else delay
+        pause = _before_deadline(job.delivery, delay, fault)
         note = f"again in {pause:.1f} s without using an attempt, after a {WAIT_REASONS[fault]}: {why}"
         outcomes.append(Outcome(Status.RETRYING, pause, note=note, excuse=fault, excused_error=why))
     return outcomes
+
+
+def _before_deadline(delivery: Delivery, delay: float, fault: Fault) -> float:
+    """
+    Shorten a delay, because a job must not miss its deadline for a fault that is not its own.
+    """
+    if delivery.expires is None or not delivery.expires_within(delay):
+        return delay
+    if fault is Fault.UNKNOWN_JOB:  # the same old worker would use up all free retries at once
+        return max(delivery.expires - delivery.clock(), 0.0) / 2
+    return 0.0
 
 
 def count_free_retry(jobs: Sequence[HeldJob], outcome: Outcome) -> None:

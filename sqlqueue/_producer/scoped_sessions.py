@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from sqlqueue._database.connections import zope
-from sqlqueue._database.connections.session_watch import WRITE
+from sqlqueue._database.connections.session_watch import WRITE, has_unsent_changes
 from sqlqueue._database.dialects.base import commits_each_statement
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.logs import log
@@ -86,9 +86,7 @@ def roll_back_scoped_sessions(
 
 
 def _has_writes(transaction: SessionTransaction) -> bool:
-    session = transaction.session
-    has_unsent_writes = session.new or session.deleted or any(map(session.is_modified, session.dirty))
-    return bool(has_unsent_writes) or transaction in _with_writes
+    return transaction in _with_writes or has_unsent_changes(transaction.session)
 
 
 @cache

@@ -68,6 +68,7 @@ PATTERNS = [
     Pattern("steps", "steps", STEPS, AT_LEAST_ONCE),
     Pattern("steps_with_sessions", "steps", STEPS, EXACTLY_ONCE),
     Pattern("saga", "steps", SAGA, EXACTLY_ONCE),
+    Pattern("saga_with_one_attempt", "steps", SAGA, EXACTLY_ONCE, ("death",)),
     Pattern("saga_async", "asynchronous", SAGA, EXACTLY_ONCE),
     Pattern("caught_error", "steps", "guides/steps.md#sleep-or-poll", EXACTLY_ONCE),
     Pattern("children", "steps", "guides/steps.md#wait-for-child-jobs", EXACTLY_ONCE),

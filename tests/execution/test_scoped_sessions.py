@@ -7,7 +7,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 
-from sqlqueue import Fixed, Queue, Worker
+from sqlqueue import Fixed, JobContext, Queue, Worker
 from sqlqueue.events import JobAttempted
 from tests.support.workers import push, work_off
 
@@ -227,3 +227,20 @@ def test_run_once_rolls_back_what_its_job_has_begun(queue, db, notes):
     assert Worker(queue).run_once()
     db.commit()
     assert notes() == []
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize(("ending", "warnings"), [("nothing", 1), ("flush", 1), ("commit", 0)])
+def test_a_checkpoint_before_the_commit_gets_a_warning(queue, engine, notes, caplog, ending, warnings):
+    @queue.job(name="pages")
+    def pages(context: JobContext):
+        with Session(engine) as session:
+            for page in range(3):
+                session.add(note := Note(id=page))
+                getattr(session, ending, lambda: None)()
+                context.checkpoint(note.id)
+            session.commit()
+
+    push(queue, "pages")
+    assert work_off(queue).counts == {"done": 1}
+    assert caplog.text.count("stores a checkpoint before its writes are committed") == warnings

@@ -263,3 +263,19 @@ def test_a_release_after_stopping_and_a_return_without_it_get_no_warning(shop, c
     assert statuses(shop.drain(stopping=True, limit=1)) == ["released"]
     assert statuses(shop.drain()) == ["done"]
     assert STOPPING not in caplog.text
+
+
+def test_a_handler_cannot_take_the_release_of_a_stopping_step_for_a_failure(shop):
+    sent = []
+
+    async def send(context: JobContext):
+        if context.stopping:
+            raise Release
+        sent.append(1)
+
+    async def body(context):
+        await asyncio.gather(context.step_async("send", send), return_exceptions=True)
+
+    start_async(shop, body)
+    assert statuses(shop.drain(stopping=True, limit=1)) == ["released"]
+    assert (statuses(shop.drain()), sent) == (["done"], [1])

@@ -58,6 +58,13 @@ def test_a_backlog_behind_a_rate_limit_keeps_its_attempts(queue, new):
     assert done + work_for(new, 100)["done"] == 10
 
 
+def test_a_job_with_a_deadline_waits_until_shortly_before_it(queue, new):
+    new.job(name="report", max_attempts=1, deadline=100)(lambda: None)
+    push(new, "report")
+    assert set(work_for(queue, 80, step=2)) == {"retrying"}
+    assert work_for(new, 14, step=2) == {"done": 1}
+
+
 SHORT_WORKERS = {"drain": Queue.drain, "run_once": lambda queue: Worker(queue).run_once(), "stop_when_empty": work_off}
 
 

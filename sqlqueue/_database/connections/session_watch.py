@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 
 from . import zope
 
-__all__ = ["WRITE", "session_watcher"]
+__all__ = ["WRITE", "has_unsent_changes", "session_watcher"]
 
 WRITE = re.compile(
     r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
@@ -33,6 +33,13 @@ class SessionWatcher(Protocol):
 
 
 session_watcher: ContextVar[SessionWatcher | None] = ContextVar("sqlqueue_session_watcher", default=None)
+
+
+def has_unsent_changes(session: Session) -> bool:
+    """
+    Whether a flush would write anything.
+    """
+    return bool(session.new or session.deleted or any(map(session.is_modified, session.dirty)))
 
 
 @sa.event.listens_for(Session, "after_begin")

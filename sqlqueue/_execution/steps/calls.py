@@ -165,6 +165,8 @@ class StepCalls:
         if function.policy is not None and function.policy.counts(error) and not self._run.timed_out:
             self._halt_if_stopped(function)  # or the stop would be stored as a failed try
             return
+        if isinstance(error, Release) and self._run.saw_stopping:  # a handler would take the deploy for a failure
+            halt(self._run, error)
         if isinstance(error, Release | Retry | JobTimeout):
             self._errors.unstorable = error
         elif not isinstance(error, Exception):
@@ -288,8 +290,10 @@ class StepCalls:
             if isinstance(error, StaleDelivery) and not is_own_error:
                 halt_as_stale(run)
             if not (recorded and self._was_committed(step.name)):
-                is_own_error &= run.fault is not Fault.DISCONNECT  # not even when no free retry is left
-                run.fault = blame(self._registry, [run.held], run.fault)
+                is_disconnect = run.fault is Fault.DISCONNECT
+                is_own_error &= not is_disconnect  # not even when no free retry is left
+                is_repeatable = is_disconnect and self._may_run_twice(function)
+                run.fault = blame(self._registry, [run.held], run.fault, is_repeatable=is_repeatable)
                 if run.fault in EXCUSED or run.is_halt_final or not is_own_error:
                     halt(run, error)
                 run.fault = None
@@ -301,6 +305,10 @@ class StepCalls:
             run.transaction = None
         self._history.note_commit(finishes_step=True)
         return recorded[0]
+
+    def _may_run_twice(self, function: StepFunction) -> bool:
+        runs_at_most_once = self._registry.handler_options(self._run.delivery.name).on_worker_lost == "fail"
+        return function.policy is not None or not runs_at_most_once
 
     def _was_committed(self, name: str) -> bool:
         if self._run.timed_out:

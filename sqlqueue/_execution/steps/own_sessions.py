@@ -20,7 +20,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.addresses import is_same_database
-from sqlqueue._database.connections.session_watch import WRITE, session_watcher
+from sqlqueue._database.connections.session_watch import WRITE, has_unsent_changes, session_watcher
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
 from sqlqueue._database.patches.listeners import listen_once
@@ -112,6 +112,9 @@ class OwnSessions:
         """For each step that is running, the transactions that it has written in."""
         self._unflushed: dict[StepFunction, set[int]] = {}
         """For each such step, the ids of the objects that had unsent changes before it."""
+        self._watches_all_writes = False
+        self._with_writes: WeakSet[object] = WeakSet()
+        """The transactions that have written while statements were watched."""
 
     def add(self, owner: Owner, connection: sa.Connection | None = None) -> None:
         if owner is self._test_connection:
@@ -122,7 +125,7 @@ class OwnSessions:
         origin = self._origins.setdefault(owner, _Origin(_current_task(), step))
         if connection is not None:
             origin.connections = WeakSet([*origin.connections, connection])  # another thread may be reading it
-            if self._written:
+            if self._written or self._watches_all_writes:
                 _listen_to(connection)
 
     def note_push(self, name: str, /) -> None:
@@ -155,6 +158,17 @@ class OwnSessions:
     def has_open_transaction(self) -> bool:
         return any(owner.in_transaction() for owner in self._known())
 
+    def has_uncommitted_writes(self) -> bool:
+        """
+        Whether any of them has a write that is not committed. Statements are watched only from the first call on.
+        """
+        self._watches_all_writes = True
+        self._listen_to_all()
+        return any(
+            owner.get_transaction() in self._with_writes or (isinstance(owner, Session) and has_unsent_changes(owner))
+            for owner in self._known()
+        )
+
     def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
@@ -181,11 +195,14 @@ class OwnSessions:
         if not self._origins:
             return []
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
+        self._listen_to_all()
+        return [owner.get_transaction() for owner in self._known()]
+
+    def _listen_to_all(self) -> None:
         for origin in self._known().values():
             for connection in origin.connections:
                 if not connection.closed:
                     _listen_to(connection)
-        return [owner.get_transaction() for owner in self._known()]
 
     def stop_watching(self, step: StepFunction) -> list[Owner]:
         """
@@ -200,10 +217,13 @@ class OwnSessions:
 
     def note_statement(self, connection: sa.Connection, statement: str) -> None:
         step = current_step.get()
-        if step is None or step not in self._written or not WRITE.match(statement):
+        if not (step in self._written or self._watches_all_writes) or not WRITE.match(statement):
             return
         owner = self._owner_of(connection)
-        if owner is not None and not commits_each_statement(connection):
+        if owner is None or commits_each_statement(connection):
+            return
+        self._with_writes.add(owner.get_transaction())
+        if step in self._written:
             self._written[step][owner] = owner.get_transaction()
 
     def _known(self) -> dict[Owner, _Origin]:

@@ -142,6 +142,8 @@ class HandlerRun:
     """The last checkpoint, as JSON."""
     resumed_at: tuple[str | None, int] | None = None
     """The cursor and the attempt before this run's first checkpoint."""
+    has_early_checkpoint: bool = False
+    """A checkpoint has come before the commit of the handler's own session."""
     halted_by: Exception | None = None
     """Why a checkpoint or a step has ended the run."""
     is_halt_final: bool = False

@@ -43,6 +43,11 @@ def saga(context: JobContext, order: int) -> None:
         raise
 
 
+@queue.job(max_attempts=1)
+def saga_with_one_attempt(context: JobContext, order: int) -> None:
+    saga(context, order)
+
+
 def register_twice(session: Session) -> None:
     for _ in range(2):
         session.execute(sa.insert(Entry).values(id=-1, order_id=0, part=0))

@@ -133,7 +133,7 @@ def test_a_lost_connection_repeats_the_run_without_compensation_or_an_attempt(sh
 
 
 @pytest.mark.databases(*SERVERS)
-@pytest.mark.parametrize(("max_attempts", "runs"), [(1, 1), (2, 12)])
+@pytest.mark.parametrize(("max_attempts", "runs"), [(1, 11), (2, 12)])
 def test_a_step_that_always_loses_its_connection_ends_without_compensation(shop, observer, written, max_attempts, runs):
     compensated = []
 
@@ -143,6 +143,21 @@ def test_a_step_that_always_loses_its_connection_ends_without_compensation(shop,
 
     start(shop, saga(book, compensated), max_attempts=max_attempts)
     assert (statuses(shop.drain()), compensated) == (["retrying"] * (runs - 1) + ["failed"], [])
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize(("has_retries", "endings"), [(True, ["retrying", "done"]), (False, ["failed"])])
+def test_a_job_that_runs_at_most_once_repeats_such_a_step_only_if_it_has_retries(shop, observer, written, has_retries, endings):
+    calls = []
+
+    def book(session: Session):
+        calls.append(1)
+        if len(calls) == 1:
+            cut(observer)(session.connection())
+        write(session, "booked")
+
+    start(shop, lambda context: (context.retrying() if has_retries else context).step("book", book), max_attempts=1, on_worker_lost="fail")
+    assert statuses(shop.drain()) == endings
 
 
 @pytest.mark.databases("postgresql")
