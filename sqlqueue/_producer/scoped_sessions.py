@@ -20,7 +20,6 @@ from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.session_watch import WRITE, has_unsent_changes
 from sqlqueue._database.dialects.base import commits_each_statement
-from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.held_job import HeldJob
 
@@ -67,19 +66,20 @@ def open_transactions(scopes: Iterable[Scope]) -> list[SessionTransaction]:
 
 
 def roll_back_scoped_sessions(
-    scopes: Iterable[Scope], held: HeldJob, outcome: Outcome, spared: Collection[SessionTransaction] = ()
+    scopes: Iterable[Scope], held: HeldJob, *, is_done: bool, spared: Collection[SessionTransaction] = ()
 ) -> None:
     """
     Roll back what a run has left open. Call it in the handler's thread. It never raises.
 
     Args:
+        is_done: the run has completed its job, so lost writes deserve a warning.
         spared: transactions that belong to the code around the worker.
     """
     for transaction in open_transactions(scopes):
         if transaction in spared:
             continue
         with suppress(Exception):
-            if outcome.status is Status.DONE and _has_writes(transaction):
+            if is_done and _has_writes(transaction):
                 log.warning(WRITES_ROLLED_BACK, *held.label, job=held.delivery)
         with suppress(Exception):  # a broken connection commits nothing either
             zope.roll_back(transaction.session)

@@ -73,7 +73,7 @@ class KitHost(WorkerHost):
             raise WorkerDied
         return outcome
 
-    def clean_up(self, held: HeldJob, outcome: Outcome) -> None:
+    def clean_up(self, held: HeldJob, *, is_done: bool) -> None:
         """
         Leave the scoped sessions as they are, because they are the test's.
         """

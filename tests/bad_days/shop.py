@@ -86,7 +86,6 @@ class Shop(ExitStack):
         self.push(order)
 
         def is_halfway():
-            self._hurry()
             assert self.queue.find(), f"order {order} has ended before it was halfway"
             return (order, 0) in ledger.notes("halfway", self.folder)
 

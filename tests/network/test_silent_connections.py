@@ -85,13 +85,13 @@ def test_a_handler_that_awaits_an_answer_in_vain_is_retried_and_its_locks_are_fr
     def work(context, session):
         attempts.append(context.attempt)
         session.execute(PAY)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut_at(b"SELECT 4711", "swallow")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, driver, work)
     run_to_the_end(far, queue)
-    assert (attempts, account()) == ([1, 2], 1)
+    assert (attempts, account()) == ([1, 1], 1)
     assert CLOSED in caplog.text
 
 
@@ -101,14 +101,14 @@ def test_silence_is_noticed_while_another_session_runs_a_statement_with_an_emoji
 
     def work(context, session):
         attempts.append(context.attempt)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut_at(b"SELECT 4711", "swallow")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, "url", work)
     with running_beside(observer, "'🙂'".encode()):
         run_to_the_end(far, queue)
-    assert attempts == [1, 2]
+    assert attempts == [1, 1]
     assert "the server is not working for it" in caplog.text
 
 
@@ -119,27 +119,29 @@ def test_a_handlers_commit_that_gets_no_answer_takes_effect_once(queue, network,
     def work(context, session):
         attempts.append(context.attempt)
         session.execute(PAY)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut_at(COMMIT, "swallow", forward=is_applied, after=b"SELECT 4711")
             session.execute(sa.text("SELECT 4711"))
 
     register(far, "url", work)
     run_to_the_end(far, queue)
-    assert (attempts, account()) == ([1] if is_applied else [1, 2], 1)
+    assert (attempts, account()) == ([1] if is_applied else [1, 1], 1)
 
 
 def test_a_cut_between_the_handlers_end_and_its_completion_is_noticed(queue, network, account):
     """On a new connection to MariaDB, the next statement is the queue's question about a setting."""
+    attempts = []
     far = queue_through(network, "url")
 
     def work(context, session):
-        if context.attempt == 1:
+        attempts.append(context.attempt)
+        if len(attempts) == 1:
             network.cut_at(re.compile(rb"SHOW|DELETE"), "swallow", after=b"silent_accounts")
         session.execute(PAY)
 
     register(far, "url", work)
     run_to_the_end(far, queue)
-    assert account() == 1
+    assert (attempts, account()) == ([1, 1], 1)
 
 
 @pytest.mark.parametrize("has_factory", [False, True], ids=["own engine", "session_factory"])
@@ -281,30 +283,32 @@ def test_set_role_changes_neither_verdict(queue, network, account, own):
     def work(context, session):
         attempts.append(context.attempt)
         session.execute(PAY)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut_at(b"SELECT 4711", "swallow")
-        session.execute(sa.text("SELECT 4711" if context.attempt == 1 else "SELECT pg_sleep(6)"))
+        session.execute(sa.text("SELECT 4711" if len(attempts) == 1 else "SELECT pg_sleep(6)"))
 
     far = watch_quickly(Queue(engine) if own == "engine" else Queue(network.url, session_factory=sessionmaker(engine)))
     register(far, own, work)
     run_to_the_end(far, queue)
-    assert (attempts, account()) == ([1, 2], 1)
+    assert (attempts, account()) == ([1, 1], 1)
 
 
 @pytest.mark.databases("postgresql", "mariadb")
 def test_the_first_connection_of_a_session_factory_is_marked(queue, network, account):
     engine = sa.create_engine(network.url)
+    attempts = []
     far = watch_quickly(Queue(network.url, session_factory=lambda: Session(engine)))
 
     @far.job(name="pay", backoff=Fixed(0))
     def pay(context: JobContext, connection: sa.Connection):
+        attempts.append(context.attempt)
         connection.execute(PAY)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut_at(b"SELECT 4711", "swallow")
             connection.execute(sa.text("SELECT 4711"))
 
     run_to_the_end(far, queue)
-    assert account() == 1
+    assert (attempts, account()) == ([1, 1], 1)
 
 
 @pytest.mark.parametrize("event", ["connect", "checkout"])
@@ -368,13 +372,13 @@ def test_a_request_that_is_never_confirmed_ends_although_the_server_cannot_be_as
 
     def work(context, session):
         attempts.append(context.attempt)
-        if context.attempt == 1:
+        if len(attempts) == 1:
             network.cut("both", new_connections=False)
             session.execute(sa.select(1))
 
     register(far, "url", work)
     run_to_the_end(far, queue)
-    assert attempts == [1, 2]
+    assert attempts == [1, 1]
     assert "its packets are not acknowledged" in caplog.text
 
 

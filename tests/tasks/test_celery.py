@@ -377,7 +377,7 @@ def test_the_waiting_tasks_of_an_old_name_fail_like_other_unknown_tasks(app, mak
     attach(renamed, deployed)
     renamed.task(name="new", rate_limit="1/h")(add)
     with deployed, SteppedWorker(deployed, name="a") as first, SteppedWorker(deployed, name="b") as second:
-        for _ in range(5):
+        for _ in range(15):  # ten free retries and five attempts
             first.advance(5)
             second.advance(5)
             assert not queue.find(state="blocked")

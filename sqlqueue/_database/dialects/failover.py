@@ -47,8 +47,8 @@ def _note_disconnect(context: ExceptionContext) -> None:
     error = context.sqlalchemy_exception
     if error is None:  # asyncpg's may be unwrapped. A timeout or a cancellation is the caller's own doing
         is_lost = isinstance(context.original_exception, ConnectionError)
-    else:
-        is_lost = context.is_disconnect or kind_of(error) is ErrorKind.LOST
+    else:  # not `is_disconnect`, which a listener also sets after a lock timeout
+        is_lost = kind_of(error) is ErrorKind.LOST
     if is_lost and transaction is not None:
         _disconnects.add(transaction)
 

@@ -16,7 +16,7 @@ from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.time_limits.timeouts import Timeouts
 from sqlqueue._model.deliveries.delivery import Delivery
-from sqlqueue._model.deliveries.outcomes import Outcome
+from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._producer.scoped_sessions import open_transactions, roll_back_scoped_sessions
@@ -114,15 +114,16 @@ class WorkerHost(Host):
 
     def _call_and_clean_up(self, run: HandlerRun) -> Outcome:
         outcome = run_delivery(self._parts, run, timeouts=self._timeouts, loop=self._loop)
-        self.clean_up(run.held, outcome)
+        self.clean_up(run.held, is_done=outcome.status is Status.DONE)
         return outcome
 
-    def clean_up(self, held: HeldJob, outcome: Outcome) -> None:
+    def clean_up(self, held: HeldJob, *, is_done: bool) -> None:
         """
         Roll back what a plain handler has left open in the scoped sessions of this thread.
         """
         if held.delivery.name not in self._registry.async_names:
-            roll_back_scoped_sessions(self._registry.scoped_sessions, held, outcome, self._callers_transactions)
+            scopes = self._registry.scoped_sessions
+            roll_back_scoped_sessions(scopes, held, is_done=is_done, spared=self._callers_transactions)
 
     def serve_caller(self) -> None:
         """

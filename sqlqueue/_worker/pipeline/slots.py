@@ -10,11 +10,12 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeAlias
 
 from sqlqueue._consumer.settlements import Results
 from sqlqueue._execution.chunks import into_runs, run_chunk
-from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -173,10 +174,9 @@ class Slots:
             run = HandlerRun(held, host)
             may_detach = not wait and held.delivery.name in self._registry.async_names
             if not (may_detach and host.start_async(run, start_by, self._end)):
-                outcome = host.call(run)
-                self._end(held, outcome)
+                self._end(held, host.call(run))  # in a variable, its error would form a cycle with this frame
                 if self._registry.scoped_sessions:  # only now, as a listener of `JobAttempted` may commit
-                    host.clean_up(held, outcome)
+                    host.clean_up(held, is_done=held.outcome is not None and held.outcome.status is Status.DONE)
         self._busy.pop()
         if len(self._busy) <= self._wake_at:
             self._wake_at = -1
@@ -186,20 +186,20 @@ class Slots:
         """
         Run a chunk, and clean up after each call of its handler. After the last call, the listeners come first.
         """
-        last_call: tuple[HeldJob, Outcome] | None = None
+        clean_up: Callable[[], None] | None = None
 
         def call(run: HandlerRun) -> Outcome:
-            nonlocal last_call
-            if last_call is not None:
-                self._host.clean_up(*last_call)
+            nonlocal clean_up
+            if clean_up is not None:
+                clean_up()
             outcome = self._host.call(run)
-            last_call = (run.held, outcome)
+            clean_up = partial(self._host.clean_up, run.held, is_done=outcome.status is Status.DONE)
             return outcome
 
         for member, outcome in zip(jobs, run_chunk(self._registry, jobs, self._host, call), strict=True):
             self._end(member, outcome)
-        if last_call is not None:
-            self._host.clean_up(*last_call)
+        if clean_up is not None:
+            clean_up()
 
     def _return(self, jobs: list[HeldJob]) -> None:
         for held in jobs:

@@ -242,6 +242,9 @@ def test_the_waiters_of_a_renamed_job_fail_like_other_unknown_jobs(fleet, observ
     for _ in range(2):
         fleet.deploy(rate(1, per=HOUR), name="renamed")
     assert pass_an_hour(fleet) == []
+    assert fleet.queue.find(state="blocked") == []
+    for _ in range(10):  # their free retries
+        assert fleet.wait() + fleet.work(3) == []
     assert fleet.queue.failed.count() == 29
     assert all(key.startswith("rate:") for key in keys_in(observer, fleet.queue))
 
