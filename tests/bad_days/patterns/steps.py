@@ -7,7 +7,7 @@ from ledger import PARTS, Entry, note, send, url, write
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
-from sqlqueue import Exponential, JobContext, Queue
+from sqlqueue import Exponential, Fail, JobContext, Queue
 
 queue = Queue(sa.create_engine(url()))
 
@@ -58,8 +58,8 @@ def caught_error(context: JobContext, order: int) -> None:
     try:
         context.step("register", register_twice)
     except IntegrityError as error:
-        if not error.orig.args:
-            raise
+        if error.orig is None or not error.orig.args:
+            raise Fail("the driver's error is missing") from error
     context.sleep("pause", 0.1)
     steps_with_sessions(context, order)
 
