@@ -45,7 +45,7 @@ class ErrorKind(Enum):
 
     CONFLICT = "another transaction was in the way: try the whole transaction again"
     LOST = "the connection is gone or cannot be made: a COMMIT under way may have been applied"
-    UNAVAILABLE = "the server refuses for a while: it is read-only, starting or full"
+    UNAVAILABLE = "the server refuses for a while: it is read-only, starting or full, or a password has changed"
     MISSING_TABLES = "the tables are missing, or have another version"
     REFUSED = "wrong password, untrusted certificate, unknown database or missing privilege"
     UNSUPPORTED = "the server's version or configuration rules the statement out, whatever the data"
@@ -139,6 +139,12 @@ def kind_of(error: Exception) -> ErrorKind:
     """
     if not isinstance(error, DBAPIError):
         return ErrorKind.CONFLICT  # all connections of the pool are in use
+    kind = _kind_by_code(error)
+    # A login that has worked before may work again, once a rotated password or a new token has arrived.
+    return ErrorKind.UNAVAILABLE if kind is ErrorKind.REFUSED and "sqlqueue_at_reconnect" in vars(error) else kind
+
+
+def _kind_by_code(error: DBAPIError) -> ErrorKind:
     origin: Any = error.orig
     sqlite_code = getattr(origin, "sqlite_errorcode", None)
     number, state = error_codes(origin)
@@ -221,6 +227,8 @@ def note_failed_connect(context: ExceptionContext) -> None:
     """
     if context.connection is None and context.sqlalchemy_exception is not None:
         vars(context.sqlalchemy_exception)["sqlqueue_at_connect"] = True
+        if context.dialect.server_version_info is not None:  # SQLAlchemy reads it on the first connection
+            vars(context.sqlalchemy_exception)["sqlqueue_at_reconnect"] = True
 
 
 def is_lack_of_connection(error: BaseException) -> bool:

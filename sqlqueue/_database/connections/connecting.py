@@ -14,13 +14,13 @@ from typing import Any, cast
 import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.engine import Engine
-from sqlalchemy.exc import MissingGreenlet
+from sqlalchemy.exc import MissingGreenlet, SQLAlchemyError
 
 from sqlqueue._database.dialects.base import Connect, Database, Untranslatable
 from sqlqueue._database.patches.dialects import intercepting_connects
 from sqlqueue._database.patches.pools import copy_pool
 from sqlqueue._model.logs import log
-from sqlqueue.errors import NotConfigured
+from sqlqueue.errors import NotConfigured, SqlQueueError
 
 __all__ = ["SLOW_CONNECT", "check_copying", "connect_like", "connect_to_url", "copy_pool_with_timeout"]
 
@@ -45,19 +45,33 @@ def copy_pool_with_timeout(source: Engine, kind: type[sa.QueuePool], database: D
     """
     pool = cast(_TimeLimitedPool, copy_pool(source.pool, kind, _TimeLimitedPool))
     pool.limiting_connects = partial(intercepting_connects, source.dialect, partial(_open, database))
+    pool.driver = source.dialect.loaded_dbapi
     return pool
 
 
 class _TimeLimitedPool(sa.Pool):
     limiting_connects: Callable[[], AbstractContextManager[None]] = nullcontext
+    driver: Any = None
+    has_connected = False
 
     def connect(self) -> sa.PoolProxiedConnection:
-        with self.limiting_connects():
-            return super().connect()
+        try:
+            with self.limiting_connects():
+                connection = super().connect()
+        except (SQLAlchemyError, SqlQueueError, self.driver.Error):
+            raise
+        except Exception as error:  # from a listener or a creator of the application
+            if not self.has_connected:
+                raise
+            raise _as_connection_error(self.driver, error) from error
+        self.has_connected = True
+        return connection
 
     def recreate(self) -> sa.Pool:
         copy = cast(_TimeLimitedPool, super().recreate())
         copy.limiting_connects = self.limiting_connects
+        copy.driver = self.driver
+        copy.has_connected = self.has_connected
         return copy
 
 
@@ -79,9 +93,15 @@ def connect_like(engine: Engine, database: Database, source: Engine) -> None:
         except dialect.loaded_dbapi.Error:
             raise
         except Exception as error:
-            # Raised as a connection error, so that a worker survives an outage of the service that issues passwords.
-            message = f"connection failed: {type(error).__name__}: {error}"
-            raise dialect.loaded_dbapi.OperationalError(message) from error
+            raise _as_connection_error(dialect.loaded_dbapi, error) from error
+
+
+def _as_connection_error(driver: Any, error: Exception) -> Exception:
+    """
+    The driver's error for a lost server, so that a worker survives an outage of the service that issues passwords.
+    """
+    wrapped: Exception = driver.OperationalError(f"connection failed: {type(error).__name__}: {error}")
+    return wrapped
 
 
 def check_copying(engine: Engine, database: Database, source: Engine) -> None:
