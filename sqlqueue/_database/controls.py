@@ -18,6 +18,7 @@ __all__ = [
     "CANCEL",
     "COPIED_FROM",
     "DECLARED_SCHEDULES",
+    "DRAINING",
     "HOLD",
     "LAST_BATCH_ID",
     "PAUSE",
@@ -40,6 +41,7 @@ PAUSE = "pause:"
 CANCEL = "cancel:"
 RESTART = "restart"
 TROUBLE = "trouble:"
+DRAINING = "draining:"
 TERMINATE = "terminate:"
 HOLD = "stopping:"
 SCHEDULE_NOTES = "schedule:"
@@ -107,10 +109,10 @@ def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool
 
 def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
-    Forget which jobs were cancelled or terminated while they ran, and the trouble of workers that are gone.
+    Forget which jobs were cancelled or terminated while they ran, and the reports of workers that are gone.
     """
     controls = tables.controls.c
     is_old = controls.created_at < after(-CANCELS_KEPT)
-    is_passing = is_under(tables, CANCEL, TROUBLE, TERMINATE)
+    is_passing = is_under(tables, CANCEL, TROUBLE, DRAINING, TERMINATE)
     if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))

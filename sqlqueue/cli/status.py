@@ -170,7 +170,8 @@ def workers(as_json: bool) -> None:
 def _condition(worker: WorkerInfo) -> str:
     if not worker.alive:
         return ": dead"
-    return f": {printable(worker.trouble)}" if worker.trouble else ""
+    stopping = worker.stopping and f"stopping ({worker.stopping}), waits for its running jobs"
+    return "".join(f": {printable(condition)}" for condition in (stopping, worker.trouble) if condition)
 
 
 @click.command()

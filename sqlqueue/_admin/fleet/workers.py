@@ -14,7 +14,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import after, database_of, now, queue_list
-from sqlqueue._database.controls import TROUBLE, is_under, remove_control, set_control
+from sqlqueue._database.controls import DRAINING, TROUBLE, is_under, remove_control, set_control
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.health_thresholds import ALIVE_FOR, DEAD_AFTER, OVERDUE
@@ -31,6 +31,7 @@ __all__ = [
     "is_unserved",
     "list_workers",
     "register_worker",
+    "report_stopping",
     "report_trouble",
     "set_idle",
     "unserved_queues",
@@ -75,6 +76,8 @@ class WorkerInfo:
     """Whether it has written a heartbeat within the last minute."""
     trouble: str | None = None
     """Why it has been unable to claim, renew or settle for 45 seconds, although it is alive. None if it is healthy."""
+    stopping: str | None = None
+    """Why it takes no more jobs, such as `"max memory"`. It exits when those in `running` have ended."""
 
 
 def register_worker(
@@ -149,10 +152,21 @@ def report_trouble(connection: sa.Connection, tables: Tables, name: str, trouble
     """
     Record why a worker cannot do its work, or that it can again.
     """
-    if trouble is None:
-        remove_control(connection, tables, TROUBLE + name)
+    _report(connection, tables, TROUBLE + name, trouble)
+
+
+def report_stopping(connection: sa.Connection, tables: Tables, name: str, reason: str | None) -> None:
+    """
+    Record why a worker is stopping, or with None delete that record.
+    """
+    _report(connection, tables, DRAINING + name, reason)
+
+
+def _report(connection: sa.Connection, tables: Tables, control: str, text: str | None) -> None:
+    if text is None:
+        remove_control(connection, tables, control)
     else:
-        set_control(connection, tables, TROUBLE + name, database_of(connection.dialect).storable(connection, trouble))
+        set_control(connection, tables, control, database_of(connection.dialect).storable(connection, text))
 
 
 def delete_dead_worker(connection: sa.Connection, tables: Tables, name: str) -> None:
@@ -177,8 +191,8 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     List all workers, the oldest first.
     """
     workers = tables.workers.c
-    reported = sa.select(tables.controls).where(is_under(tables, TROUBLE))
-    troubles = {row.name: row.value for row in connection.execute(reported)}
+    reported = sa.select(tables.controls).where(is_under(tables, TROUBLE, DRAINING))
+    reports = {row.name: row.value for row in connection.execute(reported)}
     columns = workers["id", "queues", "version", "since", "heartbeat", "running", "ended"]
     query = sa.select(*columns, _alive(tables).label("alive")).order_by(workers.since, workers.id)
     return [
@@ -190,7 +204,8 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
             heartbeat=row.heartbeat,
             ended=row.ended,
             alive=bool(row.alive),
-            trouble=troubles.get(TROUBLE + row.id),
+            trouble=reports.get(TROUBLE + row.id),
+            stopping=reports.get(DRAINING + row.id),
             running={int(id): name for id, name in json.loads(row.running or "{}").items()},
         )
         for row in connection.execute(query)
