@@ -8,10 +8,12 @@ import contextlib
 import inspect
 import logging
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, Protocol
 
+from .stalled_logs import is_impatient, log_impatiently
 from .text.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
 __all__ = [
@@ -23,6 +25,7 @@ __all__ = [
     "log",
     "log_ended",
     "logged_shard",
+    "staying_enabled",
     "warn",
 ]
 
@@ -54,21 +57,42 @@ class QuietLogger:
 
     def __init__(self, name: str) -> None:
         self._logger = logging.getLogger(name)
+        self._keepers: list[None] = []
+        """One entry for each open block of `staying_enabled`."""
+
+    @contextlib.contextmanager
+    def staying_enabled(self) -> Iterator[None]:
+        """
+        If the logger is enabled now, enable it again whenever something in this block disables it.
+        """
+        with contextlib.ExitStack() as undo:
+            if not self._logger.disabled:
+                self._keepers.append(None)
+                undo.callback(self._keepers.pop)
+            yield
 
     def speaks(self, level: int) -> bool:
         """
         Whether this level is enabled.
         """
+        if self._logger.disabled and self._keepers:
+            self._logger.disabled = False
         return self._logger.isEnabledFor(level)
 
     def log(self, level: int, text: str, *values: object, job: Attempt | None = None, **options: Any) -> None:
         with contextlib.suppress(BaseException):
+            if not self.speaks(level):
+                return
             if job is not None:
                 options["extra"] = fields_of(job)
             if (shard := logged_shard.get()) is not None:
                 text = f"shard {shard}: {text}"
                 options["extra"] = {**options.get("extra", {}), "shard": shard}
-            self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
+            write = partial(self._logger.log, level, text, *map(_truncated, values), stacklevel=2, **options)
+            if is_impatient.get():
+                log_impatiently(write)
+            else:
+                write()
 
     def info(self, text: str, *values: object) -> None:
         self.log(logging.INFO, text, *values)
@@ -93,6 +117,15 @@ def _truncated(value: object) -> object:
 
 log = QuietLogger("sqlqueue")
 job_log = QuietLogger("sqlqueue.jobs")
+
+
+@contextlib.contextmanager
+def staying_enabled() -> Iterator[None]:
+    """
+    Keep our loggers enabled. A job may call `logging.config.fileConfig`, as Alembic does, which disables all loggers.
+    """
+    with log.staying_enabled(), job_log.staying_enabled():
+        yield
 
 
 class JobWarnings:

@@ -1,5 +1,5 @@
 """
-Ends a worker's process although jobs have left threads that Python would wait for.
+Ends a worker's process although Python would wait for threads that jobs have left, or for a stalled log.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 
 from sqlqueue._model.logs import log
+from sqlqueue._model.stalled_logs import is_log_stalled
 from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.policy.shutdown import GRACE
@@ -22,7 +23,7 @@ __all__ = ["exiting_in_time"]
 @contextlib.contextmanager
 def exiting_in_time() -> Iterator[None]:
     """
-    Wrap the main function of a process in this. Threads that are not daemons get `GRACE` seconds after it.
+    Wrap the main function of a process in this. Other threads and the log get `GRACE` seconds after it.
     """
     code = 1
     try:
@@ -33,7 +34,7 @@ def exiting_in_time() -> Iterator[None]:
         raise
     finally:
         # In a thread, so that Python can shut down as usual: only then do the idle threads of an executor end.
-        if _lingering():
+        if _lingering() or is_log_stalled():
             start_thread("sqlqueue-exit", _exit_later, code)
 
 
@@ -44,6 +45,8 @@ def _lingering() -> list[str]:
 
 def _exit_later(code: int) -> None:
     time.sleep(GRACE)
+    if is_log_stalled():
+        os._exit(code)
     if names := _lingering():
         try:
             log.warning("exiting without waiting for these threads: %s", ", ".join(names))
