@@ -24,6 +24,7 @@ from typing import Protocol
 from .channel import Channel
 from .import_path import path_for_libraries
 from .lingering import exiting_in_time
+from .output import outlive_readers
 
 __all__ = ["ChildProcess", "Fork", "describe_exit", "die_with_subprocesses", "kill_on_hangup", "main", "open_lifeline"]
 
@@ -33,6 +34,8 @@ BOOTSTRAP = (
 )
 # SIGUSR2 is only the fallback, because applications have their own uses for it.
 DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)
+# That dump reads the stacks of running threads, which can crash the child. This one waits for the GIL.
+GENTLE_DUMP_SIGNAL = getattr(signal, "SIGURG", 0)
 DUMP_POLLS = 35
 DUMP_PAUSE = 0.01
 
@@ -120,11 +123,14 @@ class ChildProcess:
     def send_signal(self, number: int) -> None:
         self._process.send_signal(number)
 
-    def stacks(self) -> str:
+    def stacks(self, *, is_gentle: bool = False) -> str:
         """
         The faulthandler dump of its threads, now or from when it crashed. Empty if the child does not answer.
+
+        Args:
+            is_gentle: the child has to go on afterwards. It cannot answer while its main thread is stuck in C code.
         """
-        self._process.send_signal(DUMP_SIGNAL)
+        self._process.send_signal(GENTLE_DUMP_SIGNAL if is_gentle else DUMP_SIGNAL)
         dump = b""
         for _ in range(DUMP_POLLS):
             more = self._dumps.read()
@@ -244,8 +250,10 @@ if hasattr(os, "register_at_fork"):  # not on Windows
 def main(path: list[str], messages: int, dumps: int, lifeline: int) -> None:
     for file in (messages, dumps, lifeline):
         os.set_inheritable(file, False)
+    outlive_readers()
     faulthandler.enable(dumps)
     faulthandler.register(DUMP_SIGNAL, dumps)
+    signal.signal(GENTLE_DUMP_SIGNAL, lambda number, frame: faulthandler.dump_traceback(dumps))
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # a kill would lose what is buffered
     with exiting_in_time(), contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:

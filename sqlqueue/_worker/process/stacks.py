@@ -11,12 +11,16 @@ from typing import NamedTuple
 from sqlqueue._execution import handler_call, runner
 from sqlqueue._execution.time_limits import timeouts
 
-__all__ = ["Frame", "handler_stacks", "summarize"]
+from . import child_process
+
+__all__ = ["CALLERS", "Frame", "describe_stack", "handler_stacks", "summarize"]
 
 FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
 RUNNERS = (runner.__file__, handler_call.__file__)
 CALLERS = (*RUNNERS, timeouts.__file__)
+DUMPER = child_process.__file__
 MAX_FRAMES = 12
+UNKNOWN = "an unknown location"
 
 
 class Frame(NamedTuple):
@@ -34,7 +38,7 @@ def handler_stacks(dump: str, *, or_all_threads: bool = True) -> list[list[Frame
         or_all_threads: if the dump has no handler, return the frames of every thread.
     """
     threads = [
-        [Frame(file, int(line), function) for file, line, function in FRAME.findall(part)]
+        [Frame(file, int(line), function) for file, line, function in FRAME.findall(part) if file != DUMPER]
         for part in dump.split("\n\n")
     ]
     handlers = [
@@ -49,8 +53,9 @@ def summarize(dump: str) -> str:
     """
     The result of `handler_stacks` in one line, for the log.
     """
-    stacks = (
-        " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames[:MAX_FRAMES])
-        for frames in handler_stacks(dump)
-    )
-    return "; and at ".join(dict.fromkeys(stacks)) or "an unknown location"
+    stacks = (describe_stack(frames[:MAX_FRAMES]) for frames in handler_stacks(dump))
+    return "; and at ".join(dict.fromkeys(stacks)) or UNKNOWN
+
+
+def describe_stack(frames: list[Frame]) -> str:
+    return " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames) or UNKNOWN

@@ -1,0 +1,81 @@
+"""
+Keeps the reader of a worker's stdout and stderr from failing its jobs, or from holding up its exit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import io
+import logging
+import os
+import sys
+from functools import partial
+from typing import TYPE_CHECKING, NoReturn
+
+from sqlqueue._model.threads import start_thread
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
+
+__all__ = ["exit_now", "outlive_readers"]
+
+FLUSH_SECONDS = 2.0
+READER_HAS_GONE = (errno.EPIPE, errno.ECONNRESET, errno.EIO)  # a pipe, a socket, a terminal
+OUTPUTS = (1, 2)
+
+
+def outlive_readers() -> None:
+    """
+    From now on, discard the output whose reader has gone. Otherwise each `print` in a handler would fail its job.
+    """
+    for stream in (sys.__stdout__, sys.__stderr__):
+        buffer = getattr(stream, "buffer", None)
+        file = getattr(buffer, "raw", buffer)  # `python -u` has no buffer in between
+        if type(file) is io.FileIO:
+            # On the object itself, because log handlers and the application hold references to the streams.
+            vars(file)["write"] = partial(_write, file)
+
+
+def _write(file: io.FileIO, data: ReadableBuffer) -> int | None:
+    try:
+        return io.FileIO.write(file, data)
+    except OSError as error:
+        if error.errno not in READER_HAS_GONE:
+            raise
+    _discard(file.fileno())
+    return io.FileIO.write(file, data)
+
+
+def _discard(broken: int) -> None:
+    """
+    Redirect the outputs that lead to this file. The subprocesses of later jobs inherit that.
+    """
+    alike = []
+    for output in OUTPUTS:
+        with contextlib.suppress(OSError):  # it is closed
+            if os.path.sameopenfile(output, broken):
+                alike.append(output)
+    with open(os.devnull, "wb") as nowhere:
+        for output in alike:
+            os.dup2(nowhere.fileno(), output)
+
+
+def exit_now(code: int) -> NoReturn:
+    """
+    End the process without waiting for other threads, and without waiting long for the log.
+    """
+    try:
+        start_thread("sqlqueue-flush", _flush).join(FLUSH_SECONDS)
+    except RuntimeError:  # Python is shutting down, and starts no threads
+        pass
+    finally:
+        os._exit(code)
+
+
+def _flush() -> None:
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()
+    logging.shutdown()
+    with contextlib.suppress(OSError, ValueError):
+        sys.stderr.flush()
