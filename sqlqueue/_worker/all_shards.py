@@ -41,7 +41,7 @@ class AllShards:
     ) -> None:
         self.reason: str | None = None
         self._settings = settings
-        self._main = MainThread(self.stop)
+        self._main = MainThread(self.stop, self._show_stacks)
         self._results: dict[str, bool | BaseException] = {}
         self._loop = HandlerLoop(host, lifespan=lifespan, on_death=self._fail)
         self._workers = {name: make_worker(loop=self._loop) for name, make_worker in make.items()}
@@ -90,6 +90,10 @@ class AllShards:
         self.reason = self.reason or reason
         for worker in self._workers.values():
             worker.stop(reason, abort)
+
+    def _show_stacks(self) -> None:
+        for worker in self._workers.values():
+            worker.show_stacks()
 
     def _fail(self, error: BaseException) -> None:
         for worker in self._workers.values():

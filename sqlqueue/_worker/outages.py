@@ -17,37 +17,66 @@ from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import UnusableDatabase
 
-__all__ = ["OutageMonitor"]
+__all__ = ["NOT_READY_AFTER", "Duty", "OutageMonitor", "OutdatedTables"]
 
 RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
+NOT_READY_AFTER = 5.0  # seconds for which a duty may wait for the database, a lock or the application's code
+HELD_UP = "its thread is held up, probably by a log handler or a listener"
+NO_ANSWER = "the database does not answer"
+PUBLIC_REASONS = {
+    ErrorKind.CONFLICT: "another transaction holds a lock",
+    ErrorKind.LOST: "the database cannot be reached",
+    ErrorKind.UNAVAILABLE: "the database is unavailable or refuses the login",
+    ErrorKind.MISSING_TABLES: "the tables are missing or of another version",
+    ErrorKind.REFUSED: "the database denies access",
+}
 
 Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]
+
+
+class OutdatedTables(UnusableDatabase):
+    """
+    The tables can be used after a migration.
+    """
 
 
 class _Failure(NamedTuple):
     since: float
     last: float
     reason: str
-    is_conflict: bool
+    kind: ErrorKind
+
+    @property
+    def is_conflict(self) -> bool:
+        return self.kind is ErrorKind.CONFLICT
 
 
 class OutageMonitor:
     """
     Knows for each duty of a worker whether the database answers, so that the success of one does not hide the failure
     of another. Gives up when none has succeeded for too long.
+
+    Args:
+        waits_for_tables: at the start, missing tables count as an outage.
     """
 
-    def __init__(self, patience: float, clock: Callable[[], float]) -> None:
+    def __init__(self, patience: float, clock: Callable[[], float], *, waits_for_tables: bool = False) -> None:
         self._clock = clock
+        self._waits_for_tables = waits_for_tables
         self.patience = patience
         """Seconds that the database may be unreachable before the worker stops. Infinite for an embedded worker."""
         self.lacks_connections = False
         """The worker or a job could not connect. The listener resets it."""
+        self.has_failed = False
+        """At some time a statement or a check has failed."""
         self._failing_since: float | None = None
         self._answered = self._clock()
         self._has_had_answer = False
         self._asking: dict[object, tuple[Duty, float]] = {}
         self._failures: dict[Duty, _Failure] = {}
+        self._step_began: dict[Duty, float] = {}
+        self._last_asked: dict[Duty, float] = {}
+        """When each duty last came back from the database."""
         self._logged: dict[ErrorKind, float] = {}
         self._reminded = -math.inf
 
@@ -68,6 +97,7 @@ class OutageMonitor:
             self._note_failure(duty, began, error)
             raise
         finally:
+            self._last_asked[duty] = self._clock()
             del self._asking[caller]
         self._failures.pop(duty, None)
         self._answered = self._clock()
@@ -78,11 +108,54 @@ class OutageMonitor:
 
     def _note_failure(self, duty: Duty, began: float, error: Exception) -> None:
         if duty != "listen":  # polls find jobs too
-            is_conflict = not isinstance(error, UnusableDatabase) and kind_of(error) is ErrorKind.CONFLICT
             reason = str(error if isinstance(error, UnusableDatabase) else unusable(error))
             before = self._failures.get(duty)
             since = began if before is None else before.since
-            self._failures[duty] = _Failure(since, self._clock(), reason, is_conflict)
+            self._failures[duty] = _Failure(since, self._clock(), reason, _kind(error))
+
+    def timing(self, duty: Duty, step: Callable[[float], float]) -> Callable[[float], float]:
+        """
+        Wrap the step of a duty's loop, so that `held_up_for` knows it.
+        """
+
+        def timed(now: float) -> float:
+            self._step_began[duty] = now
+            try:
+                return step(now)
+            finally:
+                del self._step_began[duty]
+
+        return timed
+
+    def held_up_for(self, duty: Duty) -> float:
+        """
+        For how long a duty's step has been running without the database. Usually it is then in the application's code.
+        """
+        began = self._step_began.get(duty)
+        if began is None or duty in [asker for asker, _ in list(self._asking.values())]:
+            return 0.0
+        return self._clock() - max(began, self._last_asked.get(duty, began))
+
+    def find_held_up(self, seconds: float) -> str | None:
+        """
+        Say which duty has been held up for this long, if any.
+        """
+        duties = (duty for duty in list(self._step_began) if self.held_up_for(duty) > seconds)
+        return next((f"it cannot {duty}: {HELD_UP}" for duty in duties), None)
+
+    @property
+    def obstacle(self) -> str | None:
+        """
+        What keeps the worker from being ready. Unlike `trouble`, it quotes no error.
+        """
+        long_ago = self._clock() - NOT_READY_AFTER
+        for duty, failure in self._current_failures().items():
+            if not failure.is_conflict or failure.since < long_ago:
+                return f"it cannot {duty}: {PUBLIC_REASONS.get(failure.kind, 'the database cannot be used')}"
+        for duty, began in list(self._asking.values()):
+            if began < long_ago:
+                return f"it cannot {duty}: {NO_ANSWER}"
+        return self.find_held_up(NOT_READY_AFTER)
 
     @property
     def trouble(self) -> str | None:
@@ -98,9 +171,11 @@ class OutageMonitor:
         What has kept the worker from one of its duties for so long that it is not healthy.
         """
         stalls = [(failure.since, duty, failure.reason) for duty, failure in self._current_failures().items()]
-        stalls += [(began, duty, "the database does not answer") for duty, began in list(self._asking.values())]
+        stalls += [(began, duty, NO_ANSWER) for duty, began in list(self._asking.values())]
         since, duty, reason = min(stalls, default=(math.inf, "", ""))
-        return f"it cannot {duty}: {reason}" if self._clock() - since > UNHEALTHY_AFTER else None
+        if self._clock() - since > UNHEALTHY_AFTER:
+            return f"it cannot {duty}: {reason}"
+        return self.find_held_up(UNHEALTHY_AFTER)
 
     def _current_failures(self) -> dict[Duty, _Failure]:
         now = self._clock()
@@ -126,18 +201,14 @@ class OutageMonitor:
         """
         now = self._clock()
         self.lacks_connections |= is_lack_of_connection(error)
-        if isinstance(error, UnusableDatabase):
-            kind = ErrorKind.UNSUPPORTED
-            verdict = UnusableDatabase(*error.args)
-        else:
-            kind = kind_of(error)
-            verdict = unusable(error)
+        self.has_failed = True
+        kind = _kind(error)
+        verdict = UnusableDatabase(*error.args) if isinstance(error, UnusableDatabase) else unusable(error)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
         since = now if self._failing_since is None else self._failing_since
         self._failing_since = since
         if self.patience < math.inf:
-            # A proxy may report an outage with a code of its own. Stopping at once would drop the outcomes of jobs.
-            if not (kind.is_transient or (kind is ErrorKind.OTHER and self._has_had_answer)):
+            if not self._may_pass(kind):
                 raise verdict from error
             if now - since >= self.patience:
                 waited = duration_text(self.patience)
@@ -146,6 +217,12 @@ class OutageMonitor:
             self._logged[kind] = now
             reason = first_line(error) if kind.is_transient else verdict
             log.warning("trouble with the database, trying again: %s", reason)
+
+    def _may_pass(self, kind: ErrorKind) -> bool:
+        if kind is ErrorKind.MISSING_TABLES:
+            return self._waits_for_tables and not self._has_had_answer
+        # A proxy may report an outage with a code of its own. Stopping at once would drop the outcomes of jobs.
+        return kind.is_transient or (kind is ErrorKind.OTHER and self._has_had_answer)
 
     def check(self) -> None:
         """
@@ -163,4 +240,10 @@ class OutageMonitor:
             log.error("the worker is not healthy: %s", lasting)
         since = min((began for _, began in list(self._asking.values())), default=now)
         if now - max(since, self._answered) > LONGEST_OUTAGE and self.patience < math.inf:
-            raise UnusableDatabase(f"no statement has succeeded for {LONGEST_OUTAGE:g} s: the database does not answer")
+            raise UnusableDatabase(f"no statement has succeeded for {LONGEST_OUTAGE:g} s: {NO_ANSWER}")
+
+
+def _kind(error: Exception) -> ErrorKind:
+    if isinstance(error, OutdatedTables):
+        return ErrorKind.MISSING_TABLES
+    return ErrorKind.UNSUPPORTED if isinstance(error, UnusableDatabase) else kind_of(error)

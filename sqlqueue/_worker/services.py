@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import contextlib
 import threading
+import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
@@ -24,6 +26,7 @@ from sqlqueue._queue import QueueParts
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue.events import WorkerStopping
 
+from .database_file import DatabaseFile
 from .idle.change_listener import ChangeListener
 from .idle.pulse import Pulse
 from .outages import OutageMonitor
@@ -55,6 +58,7 @@ __all__ = ["Services"]
 
 HAND_BACK_DELAY = 5.0
 SCHEDULE_JITTER = 0.2
+SLOW_START = 3.0  # seconds after which a start counts as having waited for the database
 
 
 class Services:
@@ -87,6 +91,7 @@ class Services:
         wakeup = environment.new_wakeup()
         self._settings = settings
         self._parts = parts
+        self._clock = clock
         self._random = environment.random
         emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
         self.emit = emit
@@ -97,7 +102,8 @@ class Services:
         self.stopping = threading.Event()
         in_flight = InFlight()
         self.in_flight = in_flight
-        outages = OutageMonitor(patience, clock)
+        outages = OutageMonitor(patience, clock, waits_for_tables=settings.waits_for_tables)
+        self.file = DatabaseFile()
         self.outages = outages
         grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
         self._grace = grace
@@ -157,8 +163,10 @@ class Services:
             database, self.pulse, consumer.finder, self.in_flight, restart, wake, has_isolated_jobs, cancel
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(database, self.in_flight, self.pulse, clock, self._grace.seconds)
-        self._row = Heartbeat(settings, database, parts.registry, self.in_flight, self.listener, self.outages)
+        self.chores = Maintenance(database, self.in_flight, self.pulse, clock, self._grace.seconds, parts.keep_failed)
+        self._row = Heartbeat(
+            settings, database, parts.registry, self.in_flight, self.listener, self.outages, lambda: self.reason
+        )
         self._repairer = Repairer(consumer.repairs, self.pulse, clock, wake)
         held_up = HeldUpWork(
             settings.queues,
@@ -171,7 +179,7 @@ class Services:
             self.scheduler,
         )
         self.vanished = VanishedWorkers(settings.name, database, clock, held_up, self._grace.seconds_for_outages)
-        self._make_loops(environment, self.chores.tasks(self._repairer, self.vanished, parts.keep_failed))
+        self._make_loops(environment, self.chores.tasks(self._repairer, self.vanished))
 
     def _make_loops(self, environment: Environment, chores: list[Task]) -> None:
         """
@@ -191,6 +199,13 @@ class Services:
     def is_claiming(self) -> bool:
         return self.intake.is_open
 
+    @property
+    def has_seen_outage(self) -> bool:
+        """
+        Whether the database is away, or has only just returned.
+        """
+        return self._grace.seconds_for_outages() > 0
+
     def start(self) -> bool:
         """
         Wait for a database that can be used, and read the controls. Returns False if the worker was stopped before.
@@ -200,9 +215,18 @@ class Services:
         """
         parts = self._parts
         parts.database.start_watching()
+        began = self._clock()
         self.has_started = start_up(
-            self._settings, parts.database, parts.registry, emit=self.emit, outages=self.outages, stop=self.stopping
+            self._settings,
+            parts.database,
+            parts.registry,
+            emit=self.emit,
+            outages=self.outages,
+            file=self.file,
+            stop=self.stopping,
         )
+        if self.outages.has_failed or self._clock() - began > SLOW_START:
+            self._grace.assume_outage()  # other workers may have been unable to renew their leases
         if self.has_started:
             with contextlib.suppress(*DATABASE_ERRORS):
                 self.controls.run(with_overview=False)  # before the first claim, as a queue may be paused
@@ -283,6 +307,17 @@ class Services:
         """
         self.heartbeat.attempt("history", self.chores.write_history)
         self.heartbeat.attempt("deregister", self._row.deregister)
+
+    def sweep(self, until: float) -> None:
+        """
+        Delete what has expired. A worker that lives for seconds seldom reaches the turn of these tasks.
+        """
+        sweeps = deque(self.chores.sweeps())
+        while sweeps and time.monotonic() < until:
+            sweep = sweeps.popleft()
+            if (pause := self.maintenance.attempt(sweep.name, sweep.run)) is not None:
+                sweeps.append(sweep)
+                time.sleep(pause)
 
     def withdraw_schedules(self) -> None:
         """

@@ -67,6 +67,7 @@ class Settings:
     isolated: bool
     max_child_memory: int | None
     hosting: Hosting
+    waits_for_tables: bool
 
     @property
     def watchdog(self) -> float | None:

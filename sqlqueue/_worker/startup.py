@@ -34,7 +34,8 @@ from sqlqueue._version import __version__
 from sqlqueue.errors import NotTransactional, OptionError, UnusableDatabase
 from sqlqueue.events import WorkerStarting
 
-from .outages import OutageMonitor
+from .database_file import DatabaseFile
+from .outages import OutageMonitor, OutdatedTables
 from .policy.claiming import ERROR_PAUSE
 from .settings import Emit, Settings
 
@@ -48,6 +49,7 @@ def start_up(
     *,
     emit: Emit,
     outages: OutageMonitor,
+    file: DatabaseFile,
     stop: threading.Event,
 ) -> bool:
     """
@@ -56,10 +58,15 @@ def start_up(
     Raises:
         UnusableDatabase: it cannot be reached in time, or cannot be used.
     """
+
+    def check_tables(connection: sa.Connection, tables: Tables) -> str:
+        file.find(connection)
+        return _check_tables(connection, tables)
+
     while not stop.is_set():
         try:
             with outages.asking("start"):
-                label = database.query(_check_tables)
+                label = database.query(check_tables)
                 _check_server(database)
                 check_engines(database, registry.jobs(settings.queues))
             _announce(settings, registry, label)
@@ -176,7 +183,7 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     """
     version = table_version(connection, tables)
     if version == 0:  # also after an interrupted upgrade, when all columns may be there
-        raise UnusableDatabase(
+        raise OutdatedTables(
             f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}"
         )
     if defects := find_defects(connection, tables, version):

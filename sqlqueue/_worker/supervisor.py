@@ -20,18 +20,23 @@ from sqlqueue._database.connections.quota import ConnectionQuota, Urgency, withi
 from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._execution.async_handlers.loop_pools import use_separate_pools
 from sqlqueue._model.deliveries.delivery import Delivery
+from sqlqueue._model.health_thresholds import UNHEALTHY_AFTER
 from sqlqueue._model.jobs.tasks import entering
 from sqlqueue._model.logs import log, logged_shard
 from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.stalled_logs import LOG_PATIENCE, impatient_logging
 from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._queue import QueueParts
+from sqlqueue.errors import UnusableDatabase
 from sqlqueue.events import WorkerInterrupted, WorkerStopping
 
+from .health import STARTING, Health
 from .isolation.loading import QueueLoader
 from .pipeline.host import WorkerHost
 from .policy import shutdown
 from .policy.shutdown import GRACE
 from .process.main_thread import MainThread
+from .running_jobs import RunningJobs
 from .services import Services
 from .settings import Environment, Settings
 from .wakeups import SocketWakeup
@@ -39,6 +44,7 @@ from .wakeups import SocketWakeup
 __all__ = ["Supervisor"]
 
 LAST_SETTLE_SECONDS = 1.0  # the last settlement gets this long even when the grace period is over
+SWEEP_SECONDS = 3.0
 
 
 class Supervisor:
@@ -59,7 +65,7 @@ class Supervisor:
         host: asyncio.Task[None] | None = None,
         loop: HandlerLoop | None = None,
     ) -> None:
-        self._main = MainThread(self.stop)
+        self._main = MainThread(self.stop, self.show_stacks)
         self._uses_host_loop = host is not None
         """Async handlers run on the application's event loop."""
         self._settings = settings
@@ -69,20 +75,24 @@ class Supervisor:
         """It runs inside another program, which nobody starts again when the worker ends."""
         self._closing = threading.Event()
         self._has_ready_slot = threading.Event()
+        self._is_serving = False
         self._asked_at = math.inf
         self._aborted_because: str | None = None
         self._error: BaseException | None = None
         self._stuck: set[HeldJob] = set()
+        self._file_problem: str | None = None
         make_host = partial(
             WorkerHost, find_loader=find_loader, task=host, loop=loop, fail=self.fail, on_stuck=self._note_stuck
         )
         environment = Environment(new_wakeup=SocketWakeup)
         services = Services(settings, parts, environment, make_host=make_host, patience=patience, restart=self._restart)
         self.services = services
+        self._jobs = RunningJobs(services.in_flight, services.host.stacks_of)
         self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.may_connect)
         self._claiming = self._service("claim", self._claim, Urgency.JOBS)
         self._settling = self._service("settle", self._settle, Urgency.JOBS)
-        self._renewing = self._service("renew", partial(self._repeat, services.renewer.step), Urgency.RENEWAL)
+        renew = services.outages.timing("renew", services.renewer.step)
+        self._renewing = self._service("renew", partial(self._repeat, renew), Urgency.RENEWAL)
         beat = partial(self._repeat, services.heartbeat.step, then=services.deregister)
         fire = partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)
         self._periodic = [
@@ -111,6 +121,19 @@ class Supervisor:
         if (trouble := self.services.outages.trouble) is not None:
             return f"no database: {trouble}"
         return "running" if self.services.has_started else "starting"
+
+    @property
+    def health(self) -> Health:
+        """
+        The answers to probes. Any thread may read them, and nothing is sent to the database.
+        """
+        outages = self.services.outages
+        # In an outage a loop may hang in a statement that is not one of its duties.
+        not_live = None if self.services.has_seen_outage else outages.find_held_up(UNHEALTHY_AFTER)
+        if self.reason is not None:
+            return Health(self._jobs.describe_wait(self.reason), not_live)
+        starting = None if self._is_serving else STARTING.not_ready
+        return Health(outages.obstacle or starting, not_live)
 
     def check(self) -> None:
         """
@@ -164,9 +187,16 @@ class Supervisor:
         self.services.stop(reason)
         if abort:
             self._aborted_because = reason
-        elif running := sum(held.started is not None for held in self.services.in_flight.running()):
-            log.info("%s: no more jobs are taken, %d are running", reason, running)
+        elif running := len(self._jobs.all()):
+            with impatient_logging():
+                log.info("%s: no more jobs are taken, %d are running", reason, running)
         self._main.wake()
+
+    def show_stacks(self) -> None:
+        """
+        Log where each running job is. That is done in a thread of its own, as it waits for child processes.
+        """
+        self._thread("stacks", self._jobs.log_stacks).start()
 
     def fail(self, error: BaseException) -> None:
         """
@@ -228,13 +258,17 @@ class Supervisor:
             with services.claiming():
                 for thread in self._periodic:  # not before, or two threads would fire the first schedules
                     thread.start()
-                _step_while(lambda: services.is_claiming, services.claimer.step, services.claimer.sleep)
+                self._is_serving = True
+                step = services.outages.timing("claim", services.claimer.step)
+                _step_while(lambda: services.is_claiming, step, services.claimer.sleep)
 
     def _settle(self) -> None:
         settler = self.services.settler
         assert isinstance(settler.wakeup, SocketWakeup)
-        _step_while(lambda: not (settler.is_closed or self._closing.is_set()), settler.step, settler.wakeup.wait)
+        step = self.services.outages.timing("settle", settler.step)
+        _step_while(lambda: not (settler.is_closed or self._closing.is_set()), step, settler.wakeup.wait)
 
+    @impatient_logging()  # a stalled log must stop neither renewals nor heartbeats
     def _repeat(self, step: Callable[[float], float], then: Callable[[], object] = lambda: None) -> None:
         _step_while(lambda: not self._closing.is_set(), step, self._closing.wait)
         then()
@@ -251,6 +285,7 @@ class Supervisor:
 
     # --- the end
 
+    @impatient_logging()
     def _watch(self) -> bool:
         """
         Wait for the end of the worker, and act on signals. Returns False if jobs were cut short.
@@ -263,6 +298,9 @@ class Supervisor:
                 # Done here too, because the renewer's thread may be waiting for the database.
                 services.renewer.expire_unconfirmed(time.monotonic())
                 services.outages.check()
+                self._check_file()
+                if self.reason is not None and self._settings.max_jobs != 1:  # `--once` stops as its job starts
+                    self._jobs.remind_of_wait(self.reason)
             if isinstance(action, shutdown.HandBack):
                 self._hand_back(action.why)
             else:
@@ -270,9 +308,18 @@ class Supervisor:
         finally:
             self._main.cancel_watchdog()
             self._close(is_clean)
+        if isinstance(self._error, UnusableDatabase):  # a new connection may have met the new file first
+            self._file_problem = self._file_problem or services.file.problem
+        if self._file_problem is not None:
+            raise UnusableDatabase(self._file_problem) from self._error
         if self._error is not None:
             raise self._error
         return is_clean
+
+    def _check_file(self) -> None:
+        if self._file_problem is None and (problem := self.services.file.problem) is not None:
+            self._file_problem = problem
+            self.stop("the database file is gone")
 
     def _decide(self) -> shutdown.KeepRunning | shutdown.HandBack | shutdown.Close:
         is_claiming = self._claiming.is_alive()  # first, as it may add jobs
@@ -300,23 +347,36 @@ class Supervisor:
         services.stop(None)
         services.slots.close()
         services.settler.close()
-        self._settling.join(GRACE)
+        self._await_settler(until)
         self._closing.set()
-        self._settling.join(LAST_SETTLE_SECONDS)
+        self._await_settler(time.monotonic() + LAST_SETTLE_SECONDS)
         if self._claiming.is_alive():  # it may be adding jobs
             self._claiming.join(max(until - time.monotonic(), 0.0))
-        if not self._settling.is_alive():
-            last_try = self._thread("settle", services.settler.settle_rest)
+        if not self._settling.is_alive() or self._is_settler_held_up():
+            last_try = self._thread("settle", impatient_logging()(services.settler.settle_rest))
             last_try.start()
             last_try.join(max(until - time.monotonic(), LAST_SETTLE_SECONDS))
+        written = set(services.settler.being_reported)
         for held in services.in_flight.all():
-            log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
-            held.leave_behind()
+            if held not in written:
+                log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
+                held.leave_behind()
         services.host.close()
         for thread in (self._renewing, *self._periodic, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
+        if is_clean and services.has_started and self._asked_at == math.inf:  # it has ended by itself, as under cron
+            sweeping = self._service("sweep", partial(services.sweep, time.monotonic() + SWEEP_SECONDS), Urgency.CHORES)
+            sweeping.start()
+            sweeping.join(GRACE)
         self._database.stop_watching()
+
+    def _await_settler(self, until: float) -> None:
+        while self._settling.is_alive() and time.monotonic() < until and not self._is_settler_held_up():
+            self._settling.join(shutdown.SHUTDOWN_POLL_SECONDS)
+
+    def _is_settler_held_up(self) -> bool:
+        return self.services.outages.held_up_for("settle") > LOG_PATIENCE
 
 
 def _step_while(

@@ -26,20 +26,23 @@ from sqlqueue._model.deliveries.backoff import seconds
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import check_integer
 from sqlqueue._model.jobs.tasks import Process, entering
-from sqlqueue._model.logs import log, logged_shard
+from sqlqueue._model.logs import log, logged_shard, staying_enabled
+from sqlqueue._model.stalled_logs import impatient_logging
 from sqlqueue._model.telemetry.tracing import flush_before_exit, untraced
 from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError, RegistrationError
 
 from .all_shards import AllShards
+from .health import Health
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Hosting, Settings
 from .startup import check_async_jobs, check_named_shards, check_sessions
 from .supervisor import Supervisor
 
-__all__ = ["Summary", "Worker", "process_of", "request_stop", "set_hosting"]
+__all__ = ["Summary", "Worker", "health_of", "process_of", "request_stop", "set_hosting"]
 
+DEFAULT_WAIT = 60.0
 DEFAULT_ASYNC = 100
 MAX_ASYNC = 10_000
 SHORTEST_POLL = 0.005
@@ -99,7 +102,8 @@ class Worker:
         max_jobs: stop after this many jobs.
         max_time: stop claiming after this many seconds.
         max_memory: stop when the process uses more than this many MiB.
-        wait_for_database: how many seconds `run()` waits for the database at the start.
+        wait_for_database: how many seconds `run()` waits for the database at the start. The default is 60. If it is
+            given, the worker also waits for the tables to be created.
         shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are
             returned to the queue, due in 5 s, and have used no attempt. Async handlers are cancelled. Without it the
             worker waits as long as they take.
@@ -133,7 +137,7 @@ class Worker:
         max_jobs: int | None = None,
         max_time: float | timedelta | None = None,
         max_memory: int | None = None,
-        wait_for_database: float | timedelta = 60,
+        wait_for_database: float | timedelta | None = None,
         shutdown_timeout: float | timedelta | None = None,
         poll_max: float | timedelta | None = None,
         notify: bool = True,
@@ -160,7 +164,10 @@ class Worker:
         self.max_jobs: int | None = None if max_jobs is None else check_integer(max_jobs, "max_jobs")
         self.max_time: float | None = None if max_time is None else seconds(max_time, "max_time")
         self.max_memory: int | None = None if max_memory is None else check_integer(max_memory, "max_memory")
-        self.wait_for_database: float = seconds(wait_for_database, "wait_for_database")
+        self.wait_for_database: float = DEFAULT_WAIT
+        if wait_for_database is not None:
+            self.wait_for_database = seconds(wait_for_database, "wait_for_database")
+        self._waits_for_tables = wait_for_database is not None and self.wait_for_database > 0
         self.shutdown_timeout: float | None = None
         if shutdown_timeout is not None:
             self.shutdown_timeout = seconds(shutdown_timeout, "shutdown_timeout")
@@ -204,8 +211,9 @@ class Worker:
         Returns the exit code: 0, or 1 if running jobs were returned to the queue. In that case some handlers are still
         running in their threads. End the process with `os._exit`, which does not wait for them.
 
-        In the main thread it catches SIGTERM, SIGINT and SIGQUIT. It also excludes existing objects from garbage
-        collection (`gc.freeze`), and lowers the GIL's switch interval (`sys.setswitchinterval`).
+        In the main thread it catches SIGTERM, SIGINT, SIGQUIT and SIGUSR1. It also excludes existing objects from
+        garbage collection (`gc.freeze`), lowers the GIL's switch interval (`sys.setswitchinterval`), and makes stdout
+        and stderr discard what is written once their reader has gone.
 
         Raises:
             UnusableDatabase: the database cannot be used.
@@ -353,6 +361,7 @@ class Worker:
         return AllShards(settings_of(self), makers, host, parts.registry.lifespan)
 
     @untraced()
+    @staying_enabled()
     def _run(self, run: _Run, *, once: bool = False) -> bool:
         began = time.monotonic()
         supervisor = run.supervisor
@@ -374,7 +383,8 @@ class Worker:
             reason = "error" if self._error is not None else supervisor.reason or "once"
             self.summary = Summary(reason, time.monotonic() - began, supervisor.counts)
             if self._error is None:
-                log.info("%s", self.summary)
+                with impatient_logging():
+                    log.info("%s", self.summary)
             logged_shard.reset(outer)
             self._current = None
             run.finished.set()
@@ -387,6 +397,17 @@ def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
     if (run := worker._running) is not None:  # noqa: SLF001  # hidden from users, not from this module
         run.supervisor.stop(reason, abort)
     return run is not None
+
+
+def health_of(worker: Worker) -> Health:
+    """
+    The answers to probes, for a worker of one database.
+    """
+    run = worker._running  # noqa: SLF001  # as above
+    if run is None:
+        return Health("starting" if worker.summary is None else "stopped")
+    assert isinstance(run.supervisor, Supervisor)
+    return run.supervisor.health
 
 
 def check_jobs(worker: Worker) -> None:
@@ -403,12 +424,13 @@ def check_jobs(worker: Worker) -> None:
 
 
 def settings_of(worker: Worker) -> Settings:
-    options = {option.name: getattr(worker, option.name) for option in fields(Settings) if option.name != "hosting"}
-    return Settings(**options, hosting=worker._hosting)  # noqa: SLF001  # hidden from users, not from this module
+    hidden = {"hosting": "_hosting", "waits_for_tables": "_waits_for_tables"}  # from users, not from this module
+    names = [option.name for option in fields(Settings)]
+    return Settings(**{name: getattr(worker, hidden.get(name, name)) for name in names})
 
 
 def set_hosting(worker: Worker, hosting: Hosting) -> None:
-    worker._hosting = hosting  # noqa: SLF001  # as above
+    worker._hosting = hosting  # noqa: SLF001  # hidden from users, not from this module
 
 
 def process_of(worker: Worker) -> Process:

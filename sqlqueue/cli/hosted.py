@@ -12,6 +12,7 @@ import re
 import shlex
 import threading
 from collections.abc import Collection
+from functools import partial
 from typing import Any
 
 import click
@@ -21,10 +22,10 @@ from sqlqueue._consumer.deliveries import check_queues
 from sqlqueue._model.jobs.tasks import ADAPTER_JOBS
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.settings import Hosting
-from sqlqueue._worker.worker import Worker, request_stop, set_hosting
+from sqlqueue._worker.worker import Worker, health_of, request_stop, set_hosting
 from sqlqueue.errors import OptionError
 
-from .work import metrics_served, work
+from .work import metrics_served, probes_served, work
 
 __all__ = ["HostedWorker", "native_queues", "set_up_loggers"]
 
@@ -33,6 +34,7 @@ OPTIONS = (
     "async_concurrency",
     "exit_on_stuck",
     "force_listen",
+    "health_port",
     "lease",
     "max_jobs",
     "max_memory",
@@ -63,6 +65,7 @@ class HostedWorker:
     def __init__(self, queue: Queue, queues: Collection[str], *, node: str | None = None, **defaults: Any) -> None:
         options = defaults | _read_options()
         self.metrics_port: int | None = options.pop("metrics_port", None)
+        self.health_port: int | None = options.pop("health_port", None)
         self._is_patient = "wait_for_database" not in options and not options.get("stop_when_empty")
         shard = options.pop("shard", None)
         if queue.shards and shard is None:
@@ -102,7 +105,10 @@ class HostedWorker:
 
     def _run(self) -> None:
         try:
-            with metrics_served(self.worker.queue, self.metrics_port, has_children=False):
+            with (
+                metrics_served(self.worker.queue, self.metrics_port, has_children=False),
+                probes_served(self.health_port, partial(health_of, self.worker)),
+            ):
                 self.exit_code = self.worker.run()
         except BaseException as error:
             self.error = error

@@ -29,9 +29,11 @@ from sqlqueue._worker.group.cores import usable_cores
 from sqlqueue._worker.group.group import Group
 from sqlqueue._worker.group.messages import Failed, Shards
 from sqlqueue._worker.group.reporter import Reporter
+from sqlqueue._worker.health import Health
 from sqlqueue._worker.isolation.template import CAN_FORK
 from sqlqueue._worker.process.channel import Channel
-from sqlqueue._worker.worker import settings_of
+from sqlqueue._worker.process.output import exit_now
+from sqlqueue._worker.worker import health_of, settings_of
 from sqlqueue.events import Event
 
 from ._types import DURATION, MEBIBYTES, Parsed, choice
@@ -50,7 +52,7 @@ from .app import (
 from .forks import METRICS_VARIABLE, forking, sharing_metrics
 from .logs import has_log_handlers, log_to_stderr, use_json
 
-__all__ = ["metrics_served", "work"]
+__all__ = ["metrics_served", "probes_served", "work"]
 
 MAX_PROCESSES = 256
 RELOAD_SHUTDOWN_TIMEOUT = 5.0
@@ -149,9 +151,7 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
 @click.option(
     "--wait-for-database",
     type=DURATION,
-    default=60,
-    show_default=True,
-    help="How long to wait for the database at startup.",
+    help="How long to wait for the database at startup, and if it is given, for the tables too.  [default: 60]",
 )
 @click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
 @click.option("--poll-max", type=DURATION, help="The longest interval between polls of empty queues.")
@@ -176,6 +176,9 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
 @click.option(
     "--metrics-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve metrics for Prometheus on this port."
 )
+@click.option(
+    "--health-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve /live and /ready on this port."
+)
 @takes_app
 def work(
     *,
@@ -184,6 +187,7 @@ def work(
     imports: Sequence[str],
     verbose: bool,
     metrics_port: int | None,
+    health_port: int | None,
     processes: int | None,
     reload: bool,
     fork: bool,
@@ -193,7 +197,8 @@ def work(
     Run jobs until stopped.
 
     After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second
-    signal, or the end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
+    signal, or the end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1. A
+    second SIGTERM within a second is ignored. SIGUSR1 logs where each running job is.
 
     For a queue with shards it supervises a worker process for each shard, or --processes of them. The other options
     apply to each.
@@ -219,7 +224,8 @@ def work(
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
     enter_project()  # also in a supervisor, whose workers start in its directory
-    app = _Application(dict(context.obj), imports, verbose, has_metrics=metrics_port is not None, forks=fork)
+    common_options = context.obj | {"reports_health": health_port is not None}
+    app = _Application(common_options, imports, verbose, has_metrics=metrics_port is not None, forks=fork)
     supervises = processes is not None or reload
     # A supervisor needs the application only for metrics.
     if supervises and metrics_port is None:
@@ -228,10 +234,16 @@ def work(
     if once and queue.shards:
         raise WrongUsage(f"--once needs one --shard: {', '.join(queue.shards)}")
     if supervises or queue.shards:
-        sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, metrics_port=metrics_port))
+        ports = {"metrics_port": metrics_port, "health_port": health_port}
+        sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, **ports))
     worker = app.worker(queue, options)
     isolates = worker.isolated or _has_isolated_jobs(worker.queue)
-    with app.logging(), app.forking(worker) as run, metrics_served(worker.queue, metrics_port, has_children=isolates):
+    with (
+        app.logging(),
+        app.forking(worker) as run,
+        metrics_served(worker.queue, metrics_port, has_children=isolates),
+        probes_served(health_port, partial(health_of, worker)),
+    ):
         exit_code = run()
     _exit_if_cut_short(exit_code)
 
@@ -260,6 +272,13 @@ class _Application:
         """
         # After an upgrade on disk, a supervisor of an earlier release may start this worker. It sets no such option.
         return bool(self.common_options.get("relays_log"))
+
+    @property
+    def reports_health(self) -> bool:
+        """
+        The supervisor answers probes for its workers. This is no field, for the same reason.
+        """
+        return bool(self.common_options.get("reports_health"))
 
     def load(self) -> Queue:
         # Without the variable, do not import the client yet: the application may still choose its mode.
@@ -304,14 +323,18 @@ class _Application:
 def _exit_if_cut_short(exit_code: int) -> None:
     if exit_code:
         # Handlers that were cut short still run in their threads. A normal exit would wait for them.
-        logging.shutdown()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(exit_code)
+        exit_now(exit_code)
 
 
 def _supervise(
-    app: _Application, queue: Queue, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None
+    app: _Application,
+    queue: Queue,
+    options: dict[str, Any],
+    processes: int,
+    *,
+    reload: bool,
+    metrics_port: int | None,
+    health_port: int | None,
 ) -> int:
     if os.name != "posix":
         raise WrongUsage("--processes, --reload and several shards need a POSIX system")
@@ -326,7 +349,10 @@ def _supervise(
     with app.logging(), metrics_served(queue, metrics_port, has_children=True, runs_jobs=False):
         work = partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds))
         group = Group(settings, processes, queue.shards, work, count, reloads=reload, relays_log=app.relays_log)
-        with _watching_files(group.reload) if reload else nullcontext():
+        with (
+            probes_served(health_port, lambda: group.health),
+            _watching_files(group.reload) if reload else nullcontext(),
+        ):
             exit_code = group.run()
     if group.error is not None:
         error_class = WrongUsage if exit_code == WrongUsage.exit_code else Failure
@@ -355,7 +381,7 @@ def _work_in_group(
         with (
             app.logging(),
             app.forking(worker) as run_worker,
-            Reporter(channel, worker, listeners, forwarded) as reporter,
+            Reporter(channel, worker, listeners, forwarded, reports_health=app.reports_health) as reporter,
         ):
             if app.relays_log:
                 reporter.offer_logging(has_handlers=has_handlers)
@@ -404,3 +430,11 @@ def metrics_served(
     except ImportError:
         raise WrongUsage(f"--metrics-port needs another package: {install_command('prometheus')}") from None
     return serving_metrics(queue, port, has_children=has_children, runs_jobs=runs_jobs)
+
+
+def probes_served(port: int | None, health: Callable[[], Health]) -> AbstractContextManager[None]:
+    if port is None:
+        return nullcontext()
+    from .probes import serving_probes  # the HTTP server would slow down the start of every worker
+
+    return serving_probes(port, health)

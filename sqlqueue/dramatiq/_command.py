@@ -9,12 +9,13 @@ import inspect
 import signal
 import traceback
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from types import FrameType
 
 import dramatiq
 from sqlqueue._queue import Queue
+from sqlqueue._worker.process.signals import SigtermCopies
 
 __all__ = ["Command", "find_command"]
 
@@ -31,6 +32,7 @@ class Command:
     """Sets the application up as the command has, in the child process of an isolated job."""
     _signals: int = 0
     _has_signalled: bool = False
+    _copies: SigtermCopies = field(default_factory=SigtermCopies)
 
     def wrap_signal_handlers(self) -> None:
         for number in (signal.SIGTERM, getattr(signal, "SIGHUP", None)):
@@ -45,7 +47,7 @@ class Command:
     def _handle(self, handler: Callable[..., object], number: int, frame: FrameType | None) -> None:
         self._signals += 1
         # A second signal kills running actors. Ours must not count, as the main process sends one when a sibling ends.
-        if not (self._has_signalled and self._signals == 2):
+        if not (self._copies.is_copy(number) or (self._has_signalled and self._signals == 2)):
             handler(number, frame)
 
 

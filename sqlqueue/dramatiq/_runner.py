@@ -16,10 +16,12 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue, parts_of
+from sqlqueue._worker.health import Health
 from sqlqueue._worker.settings import Hosting
+from sqlqueue._worker.worker import health_of
 from sqlqueue.cli.forks import METRICS_VARIABLE
 from sqlqueue.cli.hosted import HostedWorker, native_queues, set_up_loggers
-from sqlqueue.cli.work import metrics_served
+from sqlqueue.cli.work import metrics_served, probes_served
 from sqlqueue.errors import OptionError, SqlQueueError
 
 from ._command import Command
@@ -149,8 +151,12 @@ class Runner:
     # --- its own thread
 
     def _run(self) -> None:
+        is_first_process = self._command is None or self._command.is_first_process
         try:
-            with metrics_served(self._configured.worker.queue, self._metrics_port(), has_children=False):
+            with (
+                metrics_served(self._configured.worker.queue, self._metrics_port(), has_children=False),
+                probes_served(self._configured.health_port if is_first_process else None, self._health),
+            ):
                 while not self._is_stopped:
                     self._run_next_worker()
         except BaseException as error:
@@ -161,6 +167,10 @@ class Runner:
             if self._command is not None:
                 self._command.end_process()
             self._ended.set()
+
+    def _health(self) -> Health:
+        hosted = self._hosted
+        return Health("it is paused, or has no queue") if hosted is None else health_of(hosted.worker)
 
     def _metrics_port(self) -> int | None:
         command = self._command
@@ -202,7 +212,9 @@ class Runner:
             if self._is_stopped or self.paused or not queues:
                 return None
             hosted = self._make_worker(queues)
-            hosted.metrics_port = None  # the server outlives this worker
+            # The servers outlive this worker.
+            hosted.metrics_port = None
+            hosted.health_port = None
             hosted.start(Hosting(owns_process=self._command is not None))
             self._hosted = hosted
             self._is_replaced = False

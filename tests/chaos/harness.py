@@ -297,10 +297,10 @@ class Storm:
     def _cut_short(self, actor: Actor) -> None:
         self.blows["stops by two signals"] += 1
         self.incidents.cut_short.add(actor.role.name)
-        actor.may_end_with.add(1)
+        actor.may_end_with |= {1, -signal.SIGQUIT}
         self._ask_to_stop(actor)
         time.sleep(0.2)
-        actor.signal(signal.SIGTERM)
+        actor.signal(signal.SIGQUIT)  # a second SIGTERM would be taken for a copy
 
     def _freeze(self, actor: Actor) -> None:
         frozen = [(other.role.kind, other.role.is_serial) for other in self.actors if other.thaws is not None]

@@ -154,7 +154,7 @@ def test_a_second_signal_hands_the_running_job_back(
     wait_for((tmp_path / "started").exists)
     worker.send(signal.SIGTERM)
     worker.await_words("no more jobs are taken")  # two pending signals would be delivered as one
-    worker.send(signal.SIGTERM)
+    worker.send(signal.SIGINT)
     code, _ = worker.wait()
     assert code == 1
     assert not (tmp_path / "finished").exists()

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -25,12 +25,15 @@ from tests.support.workers import PATIENCE, eventually
 
 
 class Program:
-    def __init__(self, log: Path, url: str, *arguments: str) -> None:
+    def __init__(self, log: Path, url: str, *arguments: str, program: str | None = None, **overrides: Any) -> None:
         self._log = log
         settings = {"PYTHONPATH": python_path(ROOT), "SQLQUEUE_APP": "tests.support.apps.host_app:queue", "SQLQUEUE_URL": url}
         with log.open("ab") as file:
             options = {"cwd": log.parent, "env": os.environ | settings, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file}
-            if arguments[:2] == ("-m", "sqlqueue") or arguments[0] == "-c":
+            options |= overrides
+            if program is not None:
+                self.process = subprocess.Popen([program, *arguments], **options)
+            elif arguments[:2] == ("-m", "sqlqueue") or arguments[0] == "-c":
                 self.process = start_python(*arguments, **options)
             else:  # these tests are about the main module and the interpreter's flags
                 self.process = subprocess.Popen([sys.executable, *arguments], **options)
@@ -66,12 +69,13 @@ class Host:
         self._url = url
         self._programs: list[Program] = []
 
-    def python(self, *arguments: str) -> Program:
-        self._programs.append(Program(self.folder / f"{len(self._programs)}.log", self._url, *arguments))
+    def python(self, *arguments: str, **overrides: Any) -> Program:
+        """Overrides are arguments of `Popen`, or `program` for another one than Python."""
+        self._programs.append(Program(self.folder / f"{len(self._programs)}.log", self._url, *arguments, **overrides))
         return self._programs[-1]
 
-    def work(self, options: str = "") -> Program:
-        return self.python("-m", "sqlqueue", "work", *options.split())
+    def work(self, options: str = "", **overrides: Any) -> Program:
+        return self.python("-m", "sqlqueue", "work", *options.split(), **overrides)
 
     def push(self, name: str, payload: dict[str, Any] | None = None, **options: Any) -> int:
         with self.queue.begin() as session:
@@ -106,6 +110,15 @@ def descendants_of(pid: int) -> list[int]:
         with suppress(OSError):  # it has ended
             children += map(int, listing.read_text().split())
     return [found for child in children for found in (child, *descendants_of(child))]
+
+
+@contextmanager
+def frozen(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
 
 
 def await_death(*pids: int | str) -> None:

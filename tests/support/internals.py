@@ -518,7 +518,11 @@ def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Seconds to append: workers with threads that are made from now on measure their outages by a clock that has skipped them."""
     skipped: list[float] = []
     monitor = outages.OutageMonitor
-    monkeypatch.setattr("sqlqueue._worker.services.OutageMonitor", lambda most, clock: monitor(most, lambda: clock() + sum(skipped)))
+
+    def make(most: float, clock: Any, **options: Any) -> outages.OutageMonitor:
+        return monitor(most, lambda: clock() + sum(skipped), **options)
+
+    monkeypatch.setattr("sqlqueue._worker.services.OutageMonitor", make)
     return skipped
 
 

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import sysconfig
+import time
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -20,6 +21,8 @@ import pytest
 from sqlqueue.dramatiq import SqlQueueBroker
 from tests.support.brokers import Redis
 from tests.support.cli_process import environment
+from tests.support.hosts import frozen
+from tests.support.probes import await_answer
 from tests.support.servers import free_port
 from tests.support.workers import PATIENCE, eventually, jobs, make_due
 
@@ -234,9 +237,27 @@ def test_a_second_signal_returns_the_running_message(shop, queue, observer):
     shop.await_notes("fork")
     main.terminate()
     eventually(lambda: "Shutting down" in shop.read())
+    time.sleep(1.1)  # an earlier SIGTERM is taken for a copy
     main.terminate()
     assert main.wait(PATIENCE) == 1
     assert [job["reserved_until"] for job in jobs(observer, queue)] == [None]
+
+
+def test_a_signal_to_every_process_counts_once_and_the_first_process_answers_probes(shop, queue, observer):
+    shop.send("hold")
+    port = free_port()
+    main = shop.start("dramatiq shop -p 1", f"--health-port {port}")
+    ((worker, _),) = shop.await_notes("held")
+    await_answer(port, "/ready", 200)
+    shop.await_notes("fork")
+    with frozen(main.pid):  # two pending signals would be delivered as one
+        os.kill(worker, signal.SIGTERM)
+        main.terminate()
+        await_answer(port, "/ready", 503)
+    time.sleep(0.5)
+    shop.let_go()
+    assert main.wait(PATIENCE) == 0
+    assert jobs(observer, queue) == []
 
 
 @pytest.mark.parametrize("command", COMMANDS)

@@ -240,6 +240,19 @@ def test_a_short_run_gets_a_dead_workers_job_at_once(queue, worker, runs, way):
     assert TAKERS[way](queue)
 
 
+@pytest.mark.parametrize("way", ["once", "stop_when_empty"])
+def test_a_short_run_that_has_waited_for_the_database_gives_the_grace(queue, worker, runs, monkeypatch, way):
+    def refuse(connection):
+        raise sa.exc.OperationalError("", None, Exception("the connection is refused"))
+
+    monkeypatch.setattr("sqlqueue._worker.startup.ERROR_PAUSE", 0)
+    lease_elsewhere(queue)
+    Clock(queue).advance(2 * LEASE)
+    with at_statement(own_database(queue).engine, Trap(refuse, times=20), ""):
+        assert not TAKERS[way](queue)
+    assert runs == []
+
+
 def test_a_worker_that_stops_when_empty_waits_for_the_end_of_its_grace(queue, runs):
     lease_elsewhere(queue)
     with SteppedWorker(queue, lease=LEASE, stop_when_empty=True) as worker:

@@ -98,7 +98,7 @@ def test_five_deploys_in_a_row_neither_fail_nor_lose_a_long_job(site: Site) -> N
         process.send(signal.SIGTERM)
         if not bounded:
             process.await_words("no more jobs are taken")
-            process.send(signal.SIGTERM)
+            process.send(signal.SIGINT)
         assert process.wait() == 1
         (row,) = jobs(site.observer, site.queue)
         assert (row["id"], row["attempts"], row["reserved_until"]) == (id, 0, None)

@@ -255,6 +255,12 @@ class Database(ABC):
         """
         connection.execution_options(**{AUTOCOMMIT: True})
 
+    def file_of(self, connection: sa.Connection) -> str | None:
+        """
+        The path of the database's file. None for a server.
+        """
+        return None
+
     def listen(
         self, engine: Engine, tables: Tables, worker: Subscriber, wakeup: socket.socket, force: bool = False
     ) -> Listener | None:

@@ -94,12 +94,14 @@ class SQLite(Database):
         if not _driver(connection).in_transaction:
             connection.exec_driver_sql("BEGIN")
 
+    def file_of(self, connection: sa.Connection) -> str:
+        return str(next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main"))
+
     def listen(
         self, engine: Engine, tables: Tables, worker: Subscriber, wakeup: socket.socket, force: bool = False
     ) -> Listener | None:
         with engine.connect().execution_options(**{READS: True}) as connection:
-            file = next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main")
-        return FileListener(file, wakeup)
+            return FileListener(self.file_of(connection), wakeup)
 
     def check_transactional(self, connection: sa.Connection) -> None:
         driver = _driver(connection)

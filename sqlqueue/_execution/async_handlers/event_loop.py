@@ -64,6 +64,10 @@ class HandlerLoop:
         self._closing: Task | None = None
         self._closed = threading.Event()
 
+    @property
+    def tasks(self) -> list[Task]:
+        return list(self._tasks)
+
     def start(self, work: Work, ended: Callable[[Task], object]) -> None:
         """
         Start a task with a copy of the current context variables, and call `ended` on the loop when it has ended.

@@ -13,6 +13,8 @@ from multiprocessing.connection import wait
 from queue import SimpleQueue
 
 from sqlqueue._model.logs import log
+from sqlqueue._model.stalled_logs import impatient_logging
+from sqlqueue._worker.health import Health
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
 from sqlqueue._worker.process.main_thread import MainThread
@@ -65,9 +67,10 @@ class Group:
         self._members: list[Member] = []
         self._vacancies = [(0.0, 0, shard) for shard in shards or (None,)] * processes
         """For each missing worker: when to start it, how many of its predecessors crashed in a row, and its shard."""
+        self._shards: Sequence[str | None] = shards or [None]
         self._untried_shards = set(shards)
         """The shards on which no worker has failed yet."""
-        self._main = MainThread(self._stop)
+        self._main = MainThread(self._stop, self._show_stacks)
         self._changes: SimpleQueue[str] = SimpleQueue()
         self._has_started = False
         self._is_stopping = False
@@ -76,6 +79,26 @@ class Group:
         self.error: str | None = None
         """Why no worker could start."""
 
+    @property
+    def health(self) -> Health:
+        """
+        The group is ready while each shard has a ready process, and live unless all its processes are held up.
+
+        Any thread may read it.
+        """
+        reports = [(member.shard, member.health) for member in list(self._members)]
+        held_up = [health.not_live for _, health in reports]
+        not_live = held_up[0] if held_up and all(held_up) else None
+        for shard in self._shards:
+            reasons = [health.not_ready for served, health in reports if served == shard]
+            if self._is_stopping:  # its workers may not have heard that yet
+                reasons = [reason for reason in reasons if reason] or ["stopping"]
+            if all(reasons):
+                reason = reasons[0] if reasons else "no worker process is running"
+                return Health(reason if shard is None else f"shard {shard}: {reason}", not_live)
+        return Health(None, not_live)
+
+    @impatient_logging()
     def run(self) -> int:
         """
         Supervise until all workers have exited and none is to be replaced. Returns the exit code.
@@ -136,6 +159,10 @@ class Group:
         self._vacancies.clear()
         self._stop_members(reason, abort)
 
+    def _show_stacks(self) -> None:
+        for member in self._members:
+            member.show_stacks()
+
     def _stop_members(self, reason: str, abort: bool = False) -> None:
         for member in self._members:
             if abort or not member.was_asked_to_stop:
@@ -163,6 +190,7 @@ class Group:
                 message = "the queue has shards: supervising %d worker processes in all, %d for each shard"
                 log.info(message, len(member.found_shards) * self._processes, self._processes)
             self._knows_shards = True
+            self._shards = member.found_shards
             self._vacancies += [(0.0, 0, name) for name in member.found_shards]
             self._untried_shards.update(member.found_shards)
         elif member.reason == "restart":  # the deploy may have replaced this program, its directory or its environment

@@ -8,6 +8,9 @@ import logging
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
+
+from sqlqueue._model.stalled_logs import log_impatiently
 
 from .member import Member
 from .messages import LogLine
@@ -95,7 +98,7 @@ class LogRelay:
 
     def _print(self, count: int) -> None:
         for _, record in self._held[:count]:
-            _logger.callHandlers(record)
+            log_impatiently(partial(_logger.callHandlers, record))
         del self._held[:count]
 
 

@@ -11,8 +11,11 @@ from collections.abc import Callable
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.text.wording import duration_text
+from sqlqueue._worker.health import STARTING, Health
+from sqlqueue._worker.outages import NOT_READY_AFTER
 from sqlqueue._worker.policy.shutdown import GRACE
 from sqlqueue._worker.process.child_process import ChildProcess
+from sqlqueue._worker.process.signals import SHOW_STACKS
 from sqlqueue._worker.process.stacks import summarize
 from sqlqueue.events import Event
 
@@ -56,6 +59,7 @@ class Member:
         """None until it has loaded the application."""
         self.awaits_lines = False
         self.owes_confirmation = False
+        self._health = STARTING
         self._lease = lease
         self._on_event = on_event
         self._silence: float | None = None
@@ -66,6 +70,17 @@ class Member:
     def can_log(self) -> bool:
         has_ended = self.has_hung_up or self.reason is not None
         return self.has_log_handlers is not None and not (has_ended or self.owes_confirmation)
+
+    @property
+    def health(self) -> Health:
+        if self._silence is not None and self._silence > NOT_READY_AFTER:
+            return Health("the worker process is frozen")  # it is live, as this process will replace it
+        return self._health
+
+    def show_stacks(self) -> None:
+        # Before and after its run, the signal would kill it.
+        if SHOW_STACKS is not None and self.has_started and self.reason is None:
+            self.process.send_signal(SHOW_STACKS)
 
     def send_lines(self, lines: list[LogLine]) -> None:
         self.awaits_lines = False
@@ -117,6 +132,8 @@ class Member:
                         self._silence = 0.0
                         for event in events:
                             self._on_event(event)
+                    case Health():
+                        self._health = message
                     case Loaded(has_log_handlers):
                         self.has_log_handlers = has_log_handlers
                         self.awaits_lines = True

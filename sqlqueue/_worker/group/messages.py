@@ -1,5 +1,5 @@
 """
-What the supervising process and its workers tell each other.
+What the supervising process and its workers tell each other. A worker also sends its `Health`, if it is asked to.
 """
 
 from __future__ import annotations

@@ -7,11 +7,13 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Iterable
+from functools import partial
 
+from sqlqueue._model.stalled_logs import log_impatiently
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.child_process import die_with_subprocesses
-from sqlqueue._worker.worker import Worker, request_stop
+from sqlqueue._worker.worker import Worker, health_of, request_stop
 from sqlqueue.events import Event, WorkerStarting
 
 from .log_relay import emit_lines
@@ -29,11 +31,19 @@ class Reporter:
 
     Args:
         forwarded: the kinds of events that the supervising process wants.
+        reports_health: it also wants the worker's `Health`. A supervisor of an earlier release could not read that.
     """
 
     def __init__(
-        self, channel: Channel, worker: Worker, listeners: Listeners, forwarded: Iterable[type[Event]]
+        self,
+        channel: Channel,
+        worker: Worker,
+        listeners: Listeners,
+        forwarded: Iterable[type[Event]],
+        *,
+        reports_health: bool,
     ) -> None:
+        self._reports_health = reports_health
         self._channel = channel
         self._worker = worker
         self._events: deque[Event] = deque()
@@ -66,7 +76,7 @@ class Reporter:
 
     def _log(self, message: Log) -> None:
         if message.lines:
-            emit_lines(message.lines)
+            log_impatiently(partial(emit_lines, message.lines))  # without heartbeats the worker would be killed
             with self._sending:
                 self._channel.send(Logged())
         self._has_logged.set()
@@ -78,6 +88,8 @@ class Reporter:
     def _beat(self) -> None:
         with self._sending:
             self._channel.send(Heartbeat(self._has_started, [self._events.popleft() for _ in range(len(self._events))]))
+            if self._reports_health:
+                self._channel.send(health_of(self._worker))
 
     def _run(self) -> None:
         stop: Stop | None = None

@@ -22,6 +22,7 @@ from sqlqueue._model.runs.handler_run import Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import QueueParts
 from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
+from sqlqueue._worker.process.stacks import Frame, handler_stacks
 from sqlqueue._worker.settings import Settings
 from sqlqueue.errors import OptionError, RegistrationError
 from sqlqueue.events import JobProgressed
@@ -141,6 +142,18 @@ class ChildPool:
             log.info("child process %d uses more than %d MiB and is replaced", child.pid, self._max_memory)
         self._dismiss([child])
         return outcome
+
+    def stack_of(self, held: HeldJob) -> list[Frame]:
+        """
+        Where the child that runs this job is. Empty if there is none, or it does not answer.
+        """
+        child = self._busy.get(held)
+        if child is None:
+            return []
+        try:
+            return next(iter(handler_stacks(child.stacks(is_gentle=True))), [])
+        except (OSError, ValueError):  # it has been closed meanwhile
+            return []
 
     def close(self) -> None:
         with self._guard:

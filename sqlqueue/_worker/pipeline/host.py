@@ -24,6 +24,8 @@ from sqlqueue._queue import QueueParts
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.isolation.pool import ChildPool
 from sqlqueue._worker.policy.shutdown import GRACE
+from sqlqueue._worker.process.job_stacks import find_job_stacks
+from sqlqueue._worker.process.stacks import Frame
 from sqlqueue._worker.settings import Settings
 
 from .async_jobs import AsyncJobs, End
@@ -140,6 +142,14 @@ class WorkerHost(Host):
             return False
         self._async.start(run, start_by, end)
         return True
+
+    def stacks_of(self, jobs: list[HeldJob]) -> dict[HeldJob, list[Frame]]:
+        """
+        Where these running jobs are, the innermost frame first. It waits briefly for each child process.
+        """
+        here = find_job_stacks(self._loop.tasks)
+        children = self._children
+        return {held: here.get(held) or (children.stack_of(held) if children else []) for held in jobs}
 
     def renew(self, held: HeldJob, /) -> bool:
         return self._renew(held)

@@ -56,6 +56,8 @@ class Settler:
         self.wakeup = self._ended.wakeup
         self.is_awaited = False
         """The claimer waits for the next settlement."""
+        self.being_reported: list[HeldJob] = []
+        """Jobs that are settled, and stay in flight until the log and the listeners have taken their reports."""
         self._policy = SettlePolicy()
         self._again: list[HeldJob] = []
         """Jobs whose settlement has to be tried again."""
@@ -135,12 +137,15 @@ class Settler:
         Try once more to settle all jobs whose handlers are not running, when no step follows and nothing can start.
 
         It also reads `InFlight`: any thread may have had a job in hand when the worker stopped, or have died with it.
+        It may be called while a step is held up outside the database.
         """
         for held in self._in_flight.running():
             if held.recall():
                 held.outcome = RETURNED
         ended = [held for held in self._in_flight.all() if held.outcome is not None and not held.outcome.committed]
-        rest = list(dict.fromkeys(self._again + self._ended.first(len(self._ended)) + ended))
+        candidates = dict.fromkeys(self._again + self._ended.first(len(self._ended)) + ended)
+        written = set(self.being_reported)
+        rest = [held for held in candidates if held not in written]
         try:
             if rest:
                 self._settle(rest, is_last_try=True)
@@ -206,9 +211,17 @@ class Settler:
                 is_written = held.delivery.id in results.settled or is_committed
                 if (following := self._series.advance(held, is_written=is_written)) is not None:
                     self._intake.start_next(following, may_run=is_written)
-        self._reporter.finish(group, results, problem)
+        self._report(group, results, problem)
         self._note(settlements, results, has_keys=bool(keyed))
         return [held for held in group if held.delivery.id in results.blocked]
+
+    def _report(self, group: list[HeldJob], results: Results, problem: str) -> None:
+        earlier = self.being_reported  # not empty if `settle_rest` has overtaken a step
+        self.being_reported = earlier + [held for held in group if held.delivery.id not in results.blocked]
+        try:
+            self._reporter.finish(group, results, problem)
+        finally:
+            self.being_reported = earlier
 
     def _complete_alone(self, held: HeldJob) -> bool:
         """

@@ -25,6 +25,7 @@ __all__ = [
     "MAX_GATED_PREFETCH",
     "MAX_WAIT",
     "REACHED_MAX_JOBS",
+    "REACHED_MAX_MEMORY",
     "ClaimJobs",
     "ClaimPolicy",
     "Found",
@@ -38,12 +39,14 @@ __all__ = [
 ]
 
 REACHED_MAX_JOBS = "max jobs"
+REACHED_MAX_MEMORY = "max memory"
 
 MAX_CLAIM_SIZE = 999  # the rows of one statement
 PREFETCH_SECONDS = 0.1
 MAX_PREFETCHED = 3000
 MAX_GATED_PREFETCH = 300
 MAX_UNSETTLED = 3000  # no claim while so many ended jobs keep their payloads in memory
+MAX_HELD_UP = 0.2  # no claim once the log or a listener has kept the settler for so many seconds
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because the estimate was wrong
 MIN_SAMPLES = 6
 # Prefetching skips jobs that may not wait, so a claim goes without it at this interval, in seconds.
@@ -100,6 +103,8 @@ class Load(NamedTuple):
     """It is registered as idle: pushes may notify it, and other idle workers count on its turns."""
     place: Place = ALONE
     """Its place among those. It is alone unless it is idle."""
+    settler_held_up: float = 0.0
+    """For how many seconds the settler has been busy with something other than the database."""
 
 
 class Found(NamedTuple):
@@ -286,6 +291,8 @@ class ClaimPolicy:
         """
         if busy > self._concurrency + prefetch // 2 or load.unsettled >= MAX_UNSETTLED:
             return 0, 0
+        if load.settler_held_up > MAX_HELD_UP:  # the outcomes of further jobs might never be written
+            return 0, 0
         wanted = min(self._concurrency + prefetch - busy, MAX_CLAIM_SIZE, load.jobs_left)
         return min(max(self._concurrency - busy, 0), wanted), wanted
 
@@ -403,4 +410,4 @@ class ClaimPolicy:
             return "max time"
         if load.jobs_left <= 0 and not load.may_return_jobs:
             return REACHED_MAX_JOBS
-        return "max memory" if load.memory > self._max_memory else None
+        return REACHED_MAX_MEMORY if load.memory > self._max_memory else None

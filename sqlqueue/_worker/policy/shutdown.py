@@ -13,7 +13,16 @@ from typing import NamedTuple
 
 from sqlqueue._model.text.wording import duration_text
 
-__all__ = ["GRACE", "Close", "HandBack", "KeepRunning", "Situation", "check_interval", "decide"]
+__all__ = [
+    "GRACE",
+    "SHUTDOWN_POLL_SECONDS",
+    "Close",
+    "HandBack",
+    "KeepRunning",
+    "Situation",
+    "check_interval",
+    "decide",
+]
 
 GRACE = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
 SHUTDOWN_POLL_SECONDS = 0.02  # the end of a job does not wake the supervising thread

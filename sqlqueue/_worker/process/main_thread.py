@@ -11,7 +11,8 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 
-from .signals import in_main_thread, tuned_interpreter
+from .output import outlive_readers
+from .signals import SHOW_STACKS, in_main_thread, tuned_interpreter
 
 __all__ = ["MainThread"]
 
@@ -24,10 +25,12 @@ class MainThread:
 
     Args:
         stop: called from `sleep` with a reason, and whether to return the running jobs instead of waiting for them.
+        show_stacks: called from `sleep` when an operator wants to see where the running jobs are.
     """
 
-    def __init__(self, stop: Callable[[str, bool], object]) -> None:
+    def __init__(self, stop: Callable[[str, bool], object], show_stacks: Callable[[], object]) -> None:
         self._stop = stop
+        self._show_stacks = show_stacks
         self._signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
         self._was_signalled = False
         self._watchdog: float | None = None
@@ -42,7 +45,10 @@ class MainThread:
                 holds the GIL.
             is_hosted: a library's command keeps the main thread and the signals, and leaves the rest to this thread.
         """
-        self._watchdog = watchdog if is_hosted or threading.current_thread() is threading.main_thread() else None
+        is_owner = is_hosted or threading.current_thread() is threading.main_thread()
+        self._watchdog = watchdog if is_owner else None
+        if is_owner:
+            outlive_readers()
         with tuned_interpreter() if is_hosted else in_main_thread(self._signals):
             self._reset_watchdog()  # before the first job can start
             try:
@@ -55,10 +61,17 @@ class MainThread:
         Sleep until the time is over, a signal arrives or `wake` is called.
         """
         self._reset_watchdog()
-        with contextlib.suppress(stdlib_queue.Empty):
-            if (number := self._signals.get(timeout=seconds)) is not None:
-                self._stop("second signal" if self._was_signalled else signal.Signals(number).name, self._was_signalled)
-                self._was_signalled = True
+        try:
+            number = self._signals.get(timeout=seconds)
+        except stdlib_queue.Empty:
+            return
+        if number is None:
+            return
+        if number == SHOW_STACKS:
+            self._show_stacks()
+        else:
+            self._stop("second signal" if self._was_signalled else signal.Signals(number).name, self._was_signalled)
+            self._was_signalled = True
 
     def wake(self) -> None:
         self._signals.put(None)

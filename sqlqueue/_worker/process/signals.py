@@ -5,18 +5,23 @@ Process-wide settings while a worker runs in the main thread: signal handlers, t
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import gc
+import math
 import os
 import signal
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from queue import SimpleQueue
 from typing import Any
 
-__all__ = ["in_main_thread", "tuned_interpreter"]
+__all__ = ["SHOW_STACKS", "SigtermCopies", "in_main_thread", "tuned_interpreter"]
 
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
+SHOW_STACKS: int | None = getattr(signal, "SIGUSR1", None)
+COPY_WITHIN = 1.0  # seconds
 SWITCH_INTERVAL = 0.0005
 DEFAULT_SWITCH_INTERVAL = 0.005
 MAX_FROZEN_BY_PYTHON = 2000
@@ -27,10 +32,33 @@ _before: dict[int, Any] = {}
 _forking = threading.local()
 
 
+class SigtermCopies:
+    """
+    Recognizes the copy of a SIGTERM.
+
+    systemd and Heroku signal every process of a service, and a launcher such as `uv run` passes its own signal on.
+    """
+
+    def __init__(self) -> None:
+        self._original_at = -math.inf
+
+    def is_copy(self, number: int) -> bool:
+        """
+        Call it once for each signal that arrives.
+        """
+        if number != signal.SIGTERM:
+            return False
+        now = time.monotonic()
+        if now - self._original_at < COPY_WITHIN:
+            return True
+        self._original_at = now
+        return False
+
+
 @contextlib.contextmanager
 def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
     """
-    Put termination signals into a queue, and tune the garbage collector and the GIL's switch interval.
+    Put termination signals and `SHOW_STACKS` into a queue, and tune the interpreter.
 
     Outside the main thread all of this is left to the program.
     """
@@ -43,9 +71,12 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
     if hangup is not None and signal.getsignal(hangup) is signal.SIG_DFL:
         numbers.append(hangup)
     received: list[int] = []
+    copies = SigtermCopies()
 
     def handle(number: int, frame: object) -> None:
         # It runs between two bytecodes of this thread, perhaps inside a lock, so it does nothing else.
+        if copies.is_copy(number):
+            return
         received.append(number)
         # A hangup never counts towards a second signal: a terminal that closes sends two, and systemd may send one with
         # SIGTERM.
@@ -54,6 +85,8 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
 
     for number in numbers:
         _before[number] = signal.signal(number, handle)
+    if SHOW_STACKS is not None and _is_unused(SHOW_STACKS):
+        _before[SHOW_STACKS] = signal.signal(SHOW_STACKS, lambda number, frame: signals.put(number))
     try:
         with tuned_interpreter():
             yield
@@ -78,6 +111,12 @@ def tuned_interpreter() -> Iterator[None]:
             sys.setswitchinterval(SWITCH_INTERVAL)
             undo.callback(sys.setswitchinterval, DEFAULT_SWITCH_INTERVAL)
         yield
+
+
+def _is_unused(number: int) -> bool:
+    # `signal.getsignal` does not know the handlers of C code, such as that of `faulthandler.register`.
+    handler_of = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
+    return handler_of(number) is None  # SIG_DFL
 
 
 def _restore() -> None:

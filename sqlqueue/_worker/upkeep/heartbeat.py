@@ -4,6 +4,7 @@ The worker's row: that it is alive, what it runs, and whether it can do its work
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -12,6 +13,7 @@ from sqlqueue._admin.fleet.workers import (
     deregister_worker,
     has_other_workers,
     register_worker,
+    report_stopping,
     report_trouble,
     write_heartbeat,
 )
@@ -42,9 +44,11 @@ class Heartbeat:
     _in_flight: InFlight
     _listener: ChangeListener
     _outages: OutageMonitor
+    _stop_reason: Callable[[], str | None]
     is_alone: bool = False
     """No other worker had a row when this one registered."""
     _has_reported: bool = False
+    _has_reported_stopping: bool = False
     _description: str | None = None
 
     def register(self) -> None:
@@ -64,6 +68,8 @@ class Heartbeat:
         abandoned_marks.add(mark)
         self._database.change(deregister_worker, name)
         abandoned_marks.discard(mark)
+        if self._has_reported_stopping:
+            self._database.change(report_stopping, name, None)
         if self._description is not None:
             self._database.change(delete_description, name)
 
@@ -88,6 +94,9 @@ class Heartbeat:
             self._has_reported = True
             self._database.change(report_trouble, settings.name, trouble)
             self._has_reported = trouble is not None
+        if running and (reason := self._stop_reason()) is not None:
+            self._has_reported_stopping = True
+            self._database.change(report_stopping, settings.name, reason)
         self._describe()
 
     def _describe(self) -> None:

@@ -46,9 +46,22 @@ class Maintenance:
     _pulse: Pulse
     _clock: Callable[[], float]
     _grace: Grace
+    _keep_failed: float | None
     _expired_since: datetime = LONGEST_AGO
 
-    def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
+    def tasks(self, repairer: Repairer, vanished: VanishedWorkers) -> list[Task]:
+        return [
+            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
+            Task("repair", REPAIR_EVERY, repairer.run),
+            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
+            *(sweep._replace(run=_SharedSweep(sweep, self._pulse, self._clock).run) for sweep in self.sweeps()),
+        ]
+
+    def sweeps(self) -> list[Task]:
+        """
+        The tasks that delete what has expired.
+        """
+        keep_failed = self._keep_failed
         database = self._database
         sweeps = [
             Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
@@ -62,12 +75,7 @@ class Maintenance:
         ]
         if keep_failed is not None:
             sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
-        return [
-            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
-            Task("repair", REPAIR_EVERY, repairer.run),
-            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
-            *(sweep._replace(run=_SharedSweep(sweep, self._pulse, self._clock).run) for sweep in sweeps),
-        ]
+        return sweeps
 
     def write_history(self) -> None:
         if recent := self._in_flight.take_recent():

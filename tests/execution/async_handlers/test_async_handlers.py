@@ -422,7 +422,7 @@ def test_a_second_signal_hands_them_back(site: Site) -> None:
     eventually(lambda: len(list(site.folder.glob("began-*"))) == 3)
     process.send(signal.SIGTERM)
     process.await_words("no more jobs are taken")
-    process.send(signal.SIGTERM)
+    process.send(signal.SIGINT)
     assert process.wait() == 1
     rows = jobs(site.observer, site.queue)
     assert [(row["attempts"], row["reserved_until"]) for row in rows] == [(0, None)] * 4

@@ -1195,7 +1195,7 @@ def test_without_the_option_a_stuck_job_does_not_end_the_worker(site: Site) -> N
     eventually((site.folder / f"told-{id}").exists)
     process.send(signal.SIGTERM)
     process.await_words("no more jobs are taken, 1 are running")
-    process.send(signal.SIGTERM)
+    process.send(signal.SIGINT)
     assert process.wait() == 1
     (row,) = jobs(site.observer, site.queue)
     assert (row["attempts"], row["reserved_until"]) == (0, None)

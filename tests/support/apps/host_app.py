@@ -7,11 +7,13 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import logging
+import logging.config
 import os
 import re
 import resource
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -62,6 +64,30 @@ def mail() -> None:
 def wait() -> None:
     note("wait")
     await_file("go")
+
+
+queue.job(name="wait_isolated", isolated=True)(wait.function)
+
+
+@queue.job(name="wait_async")
+async def wait_async() -> None:
+    note("wait")
+    while not Path("go").exists():  # the test is in another process
+        await asyncio.sleep(0.01)
+
+
+@queue.job(name="speak", max_attempts=1)
+def speak() -> None:
+    print("to the reader")
+    print("to the reader", file=sys.stderr)
+    subprocess.run(["echo", "from a subprocess"], check=True)
+    note("speak")
+
+
+@queue.job(name="migrate")
+def migrate(settings: str) -> None:
+    logging.config.fileConfig(settings)
+    note("migrate")
 
 
 @queue.job(name="regex", timeout=2)

@@ -61,7 +61,7 @@ def test_a_second_signal_hands_the_running_jobs_back(site: Site) -> None:
     process, _ = begin_a_long_job(site, count=2)
     process.send(signal.SIGTERM)
     process.await_words("no more jobs are taken, 2 are running")
-    process.send(signal.SIGTERM)
+    process.send(signal.SIGINT)
     assert process.wait() == 1
     assert "second signal: handing back 2 running jobs" in process.said
     rows = jobs(site.observer, site.queue)

@@ -1,0 +1,43 @@
+"""
+Notices that the file of an SQLite database has been deleted or replaced. Open connections would stay on the old one.
+"""
+
+from __future__ import annotations
+
+import os
+
+import sqlalchemy as sa
+
+from sqlqueue._database import database_of
+
+__all__ = ["DatabaseFile"]
+
+
+class DatabaseFile:
+    """
+    The file that a worker has started on. A database server has none.
+    """
+
+    def __init__(self) -> None:
+        self._found: tuple[str, os.stat_result] | None = None
+
+    def find(self, connection: sa.Connection) -> None:
+        path = database_of(connection.dialect).file_of(connection)
+        if path and os.path.exists(path):
+            self._found = path, os.stat(path)
+
+    @property
+    def problem(self) -> str | None:
+        """
+        What has happened to the file, or None if it is still in its place.
+        """
+        if self._found is None:
+            return None
+        path, before = self._found
+        try:
+            is_same = os.path.samestat(os.stat(path), before)
+        except FileNotFoundError:
+            is_same = False
+        except OSError:  # such as a network drive that is away, which statements report
+            return None
+        return None if is_same else f"the database file {path} has been deleted or replaced: start the worker again"

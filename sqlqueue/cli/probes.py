@@ -1,0 +1,89 @@
+"""
+What `--health-port` serves: `/live` and `/ready`.
+"""
+
+from __future__ import annotations
+
+import os
+import socketserver
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+
+from sqlqueue._model.logs import log
+from sqlqueue._model.threads import start_thread
+from sqlqueue._worker.health import Health
+
+from .app import WrongUsage
+
+__all__ = ["serving_probes"]
+
+CLIENT_TIMEOUT = 5.0
+SHUTDOWN_POLL_SECONDS = 0.1
+
+
+@contextmanager
+def serving_probes(port: int, health: Callable[[], Health]) -> Iterator[None]:
+    """
+    Answer probes on all interfaces for the duration of the block.
+    """
+    try:
+        server = _Server(port, health)
+    except OSError as error:
+        raise WrongUsage(f"--health-port {port}: {error.strerror}") from None
+    with server:
+        start_thread("sqlqueue-probes", server.serve_forever, SHUTDOWN_POLL_SECONDS)
+        try:
+            log.info("/live and /ready are served on port %d", server.server_address[1])
+            yield
+        finally:
+            server.shutdown()
+
+
+class _Server(socketserver.ThreadingTCPServer):
+    """
+    Gives each client a thread. It is no `HTTPServer`, which looks up the host's name and may wait long for that.
+    """
+
+    allow_reuse_address = os.name == "posix"  # on Windows it would let two workers share the port
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, port: int, health: Callable[[], Health]) -> None:
+        super().__init__(("", port), _Handler)
+        self.health = health
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: _Server
+    timeout = CLIENT_TIMEOUT
+    server_version = "sqlqueue"
+    sys_version = ""
+
+    def handle(self) -> None:
+        with suppress(OSError):  # the client has gone
+            super().handle()
+
+    def do_GET(self) -> None:
+        status, line = self._answer(self.path.partition("?")[0])
+        body = f"{line}\n".encode(errors="backslashreplace")
+        self.send_response(status)
+        self.send_header("Content-Type", "text/plain; charset=utf-8")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+
+    def do_HEAD(self) -> None:
+        self.do_GET()
+
+    def _answer(self, path: str) -> tuple[HTTPStatus, str]:
+        if path not in ("/live", "/ready"):
+            return HTTPStatus.NOT_FOUND, "ask for /live or /ready"
+        health = self.server.health()
+        reason = health.not_live if path == "/live" else health.not_ready
+        return (HTTPStatus.OK, "ok") if reason is None else (HTTPStatus.SERVICE_UNAVAILABLE, reason)
+
+    def log_message(self, format: str, *values: object) -> None:
+        return  # probes would flood the log, and a stalled log would hold up their answers

@@ -1,0 +1,66 @@
+"""
+The application's log handlers and listeners hold up a worker's threads.
+"""
+
+import logging
+from datetime import UTC, datetime
+
+import pytest
+
+from sqlqueue.events import JobProcessed
+from tests.support.internals import outage_clock, supervisor_of
+from tests.support.workers import Gate, change, eventually, jobs, push, working
+
+pytestmark = pytest.mark.any_database
+
+FAR = datetime(2100, 1, 1, tzinfo=UTC)
+
+
+def test_a_worker_whose_listener_hangs_is_neither_ready_nor_live_nor_healthy(queue, monkeypatch):
+    skipped = outage_clock(monkeypatch)
+    gate = Gate()
+    queue.job(name="mail")(lambda: None)
+    queue.on(JobProcessed)(lambda event: gate.pass_through())
+    push(queue, "mail")
+    with working(queue) as worker:
+        gate.await_arrivals()
+        supervisor = supervisor_of(worker)
+        skipped.append(6)
+        eventually(lambda: "it cannot settle" in str(supervisor.health.not_ready))
+        assert supervisor.health.not_live is None
+        skipped.append(40)
+        eventually(lambda: "a log handler or a listener" in str(supervisor.health.not_live))
+        eventually(lambda: "it cannot settle" in worker.status)
+        gate.open()
+        eventually(lambda: supervisor.health == (None, None))
+
+
+def test_a_line_that_cannot_be_written_does_not_stop_the_renewal_of_other_leases(queue, observer):
+    class Stalling(logging.Handler):
+        def emit(self, record):
+            if "may run elsewhere" in record.getMessage():
+                log_gate.pass_through()
+
+    log_gate, job_gate = Gate(), Gate()
+    queue.job(name="report")(job_gate.pass_through)
+    push(queue, "report")
+    logger, handler = logging.getLogger("sqlqueue"), Stalling()
+    logger.addHandler(handler)
+    try:
+        with working(queue, concurrency=2, lease=3):
+            job_gate.await_arrivals()
+            change(observer, queue, {"reserved_token": "another worker", "reserved_until": FAR})
+            log_gate.await_arrivals()
+            (id,) = push(queue, "report")
+            job_gate.await_arrivals()
+
+            def lease_end():
+                return next(row["reserved_until"] for row in jobs(observer, queue) if row["id"] == id)
+
+            first = lease_end()
+            eventually(lambda: lease_end() > first)
+            log_gate.open()
+            job_gate.open()
+    finally:
+        log_gate.open()
+        logger.removeHandler(handler)
