@@ -60,6 +60,7 @@ nav:
       - recipes/dramatiq-rq-arq.md
   - Operations:
       - operations/workers.md
+      - operations/deploying.md
       - operations/connections.md
       - operations/network.md
       - operations/scaling.md

@@ -18,8 +18,10 @@ from alembic.operations import Operations
 
 from sqlqueue import migrations
 from tests.docs.pages import calls_of_sqlqueue, lines, run
-from tests.support.manual import blocks
+from tests.support.manual import blocks, parse
 from tests.support.workers import eventually, working
+
+DEPLOYING = "docs/operations/deploying.md"
 
 
 def test_an_alembic_project_adopts_the_tables(directory: Path) -> None:
@@ -70,15 +72,30 @@ def test_the_settings_are_read(directory: Path, monkeypatch: pytest.MonkeyPatch)
 
 
 def test_the_unit_of_systemd_is_well_formed() -> None:
-    [unit] = blocks("docs/operations/workers.md", "ini")
+    [unit] = blocks(DEPLOYING, "ini")
     parser = configparser.ConfigParser(strict=True, interpolation=None)
     parser.read_string(unit)
     assert parser.sections() == ["Unit", "Service", "Install"]
     assert parser["Service"]["KillMode"] == "mixed"
+    assert {"User", "RestartSec", "OOMPolicy"} <= {name for name in re.findall(r"^\w+", unit, re.MULTILINE)}
+
+
+def test_each_platform_waits_longer_than_its_worker() -> None:
+    [unit], [compose, deployment], [procfile] = (blocks(DEPLOYING, language) for language in ("ini", "yaml", "text"))
+    limits = {
+        unit: int(re.findall(r"TimeoutStopSec=(\d+)", unit)[0]),
+        compose: 60 * int(re.findall(r"stop_grace_period: (\d+)m", compose)[0]),
+        deployment: int(re.findall(r"terminationGracePeriodSeconds: (\d+)", deployment)[0]),
+        procfile: 30,
+    }
+    for text, limit in limits.items():
+        [arguments] = re.findall(r"sqlqueue,? (work[^]\n]*)", text)
+        parse(arguments.replace(",", "").split())
+        assert int(re.findall(r"--shutdown-timeout[ =](\d+)", arguments)[0]) <= limit - 10
 
 
 def test_the_container_gives_the_signals_to_the_worker() -> None:
-    [image] = blocks("docs/operations/workers.md", "dockerfile")
+    [image] = blocks(DEPLOYING, "dockerfile")
     assert {line.split()[0] for line in lines(image)} <= {"FROM", "WORKDIR", "COPY", "RUN", "ENV", "ENTRYPOINT", "CMD"}
     assert 'ENTRYPOINT ["tini", "--"]' in lines(image)
     assert any(line.startswith("RUN apt-get") and "tini" in line.split() for line in lines(image))
@@ -87,7 +104,7 @@ def test_the_container_gives_the_signals_to_the_worker() -> None:
 
 
 def test_cron_starts_a_worker_that_is_gone_before_the_next() -> None:
-    [cron] = blocks("docs/operations/workers.md", "crontab")
+    [cron] = blocks(DEPLOYING, "crontab")
     for line in lines(cron):
         assert len(line.split(None, 5)) == 6
         assert int(re.findall(r"--max-time=(\d+)", line)[0]) < 60
