@@ -34,6 +34,7 @@ from .health import STARTING, Health
 from .isolation.loading import QueueLoader
 from .pipeline.host import WorkerHost
 from .policy import shutdown
+from .policy.claiming import REACHED_MAX_TIME
 from .policy.shutdown import GRACE
 from .process.main_thread import MainThread
 from .running_jobs import RunningJobs
@@ -129,7 +130,8 @@ class Supervisor:
         """
         outages = self.services.outages
         # In an outage a loop may hang in a statement that is not one of its duties.
-        not_live = None if self.services.has_seen_outage else outages.find_held_up(UNHEALTHY_AFTER)
+        held_up = None if self.services.has_seen_outage else outages.find_held_up(UNHEALTHY_AFTER)
+        not_live = held_up or self._main.stall
         if self.reason is not None:
             return Health(self._jobs.describe_wait(self.reason), not_live)
         starting = None if self._is_serving else STARTING.not_ready
@@ -365,11 +367,16 @@ class Supervisor:
         for thread in (self._renewing, *self._periodic, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
-        if is_clean and services.has_started and self._asked_at == math.inf:  # it has ended by itself, as under cron
-            sweeping = self._service("sweep", partial(services.sweep, time.monotonic() + SWEEP_SECONDS), Urgency.CHORES)
-            sweeping.start()
-            sweeping.join(GRACE)
+        # A limit has ended it, as under cron. With several processes it is their supervisor that watches the time.
+        if is_clean and services.has_started and (self._asked_at == math.inf or self.reason == REACHED_MAX_TIME):
+            self._sweep()
         self._database.stop_watching()
+
+    def _sweep(self) -> None:
+        sweep = partial(self.services.sweep, time.monotonic() + SWEEP_SECONDS)
+        sweeping = self._service("sweep", sweep, Urgency.CHORES)
+        sweeping.start()
+        sweeping.join(GRACE)
 
     def _await_settler(self, until: float) -> None:
         while self._settling.is_alive() and time.monotonic() < until and not self._is_settler_held_up():

@@ -77,7 +77,7 @@ def test_the_unit_of_systemd_is_well_formed() -> None:
     parser.read_string(unit)
     assert parser.sections() == ["Unit", "Service", "Install"]
     assert parser["Service"]["KillMode"] == "mixed"
-    assert {"User", "RestartSec", "OOMPolicy"} <= {name for name in re.findall(r"^\w+", unit, re.MULTILINE)}
+    assert {"User", "RestartSec", "OOMPolicy"} <= set(re.findall(r"^\w+", unit, re.MULTILINE))
 
 
 def test_each_platform_waits_longer_than_its_worker() -> None:

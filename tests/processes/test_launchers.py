@@ -110,8 +110,11 @@ def test_sigusr1_shows_where_each_running_job_is(host, options):
     worker.await_log(rf"job {isolated} \(wait_isolated\) has been running .*await_file .* < wait \(.*host_app.py")
     (host.folder / "go").touch()
     host.notes("done", 3)
-    worker.process.send_signal(signal.SIGUSR1)
+    for pid in (*descendants_of(worker.process.pid), worker.process.pid):
+        os.kill(pid, signal.SIGUSR1)
     worker.await_log("no job is running")
+    host.push("wait_isolated")
+    host.notes("done", 4)
     assert worker.stop() == 0
 
 

@@ -64,3 +64,13 @@ def test_a_line_that_cannot_be_written_does_not_stop_the_renewal_of_other_leases
     finally:
         log_gate.open()
         logger.removeHandler(handler)
+
+
+def test_a_worker_whose_supervising_thread_hangs_is_not_live(queue, monkeypatch):
+    gate = Gate()
+    monkeypatch.setattr("sqlqueue._worker.process.main_thread.UNHEALTHY_AFTER", 0.1)
+    monkeypatch.setattr("sqlqueue._worker.database_file.DatabaseFile.problem", property(lambda file: gate.pass_through() and None))
+    with working(queue, lease=3) as worker:
+        gate.await_arrivals()
+        eventually(lambda: supervisor_of(worker).health.not_live == "the supervising thread is held up")
+        gate.open()

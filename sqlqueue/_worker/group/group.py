@@ -15,6 +15,7 @@ from queue import SimpleQueue
 from sqlqueue._model.logs import log
 from sqlqueue._model.stalled_logs import impatient_logging
 from sqlqueue._worker.health import Health
+from sqlqueue._worker.policy.claiming import REACHED_MAX_TIME
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.child_process import ChildProcess, describe_exit
 from sqlqueue._worker.process.main_thread import MainThread
@@ -88,7 +89,7 @@ class Group:
         """
         reports = [(member.shard, member.health) for member in list(self._members)]
         held_up = [health.not_live for _, health in reports]
-        not_live = held_up[0] if held_up and all(held_up) else None
+        not_live = self._main.stall or (held_up[0] if held_up and all(held_up) else None)
         for shard in self._shards:
             reasons = [health.not_ready for served, health in reports if served == shard]
             if self._is_stopping:  # its workers may not have heard that yet
@@ -118,7 +119,7 @@ class Group:
                     self._reload_if_changed()
                     now = time.monotonic()
                     if now >= stop_at:
-                        self._stop("max time")
+                        self._stop(REACHED_MAX_TIME)
                     self._poll(min(now - last, SUSPENDED_AFTER))
                     if self._relay is not None:
                         self._relay.deliver(self._members, [start for start, _, _ in self._vacancies])

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from sqlqueue._model.logs import log
 from sqlqueue._model.stalled_logs import log_impatiently
 
 from .member import Member
@@ -113,7 +114,7 @@ def emit_lines(lines: Iterable[LogLine]) -> None:
     In a worker: log the supervising process's lines as the application has configured it.
     """
     for line in lines:
-        if _logger.isEnabledFor(line.level):
+        if log.speaks(line.level):
             with suppress(BaseException):  # as for the worker's own lines
                 record = _logger.makeRecord(_logger.name, line.level, *line.place, line.text, line.values, None)
                 vars(record).update(line.origin)

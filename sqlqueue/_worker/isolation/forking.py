@@ -22,6 +22,7 @@ from sqlqueue._model.telemetry.tracing import flush_opentelemetry, flush_sentry
 from sqlqueue._queue import Queue
 from sqlqueue._worker.process import child_process
 from sqlqueue._worker.process.channel import Channel
+from sqlqueue._worker.process.signals import SHOW_STACKS, is_unused
 
 from .loading import QueueLoader
 
@@ -76,6 +77,8 @@ class _Forker:
         signal.set_wakeup_fd(self._signal_writer.fileno())
         for number in (*STOP_SIGNALS, signal.SIGCHLD):
             signal.signal(number, lambda number, frame: None)
+        if SHOW_STACKS is not None and is_unused(SHOW_STACKS):  # an operator may send it to every process
+            signal.signal(SHOW_STACKS, lambda number, frame: None)
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # only a pending signal tells its sender
         self._worker = os.getppid()
         self._selector = selectors.PollSelector()

@@ -26,6 +26,7 @@ __all__ = [
     "MAX_WAIT",
     "REACHED_MAX_JOBS",
     "REACHED_MAX_MEMORY",
+    "REACHED_MAX_TIME",
     "ClaimJobs",
     "ClaimPolicy",
     "Found",
@@ -40,6 +41,7 @@ __all__ = [
 
 REACHED_MAX_JOBS = "max jobs"
 REACHED_MAX_MEMORY = "max memory"
+REACHED_MAX_TIME = "max time"
 
 MAX_CLAIM_SIZE = 999  # the rows of one statement
 PREFETCH_SECONDS = 0.1
@@ -407,7 +409,7 @@ class ClaimPolicy:
 
     def _reached_limit(self, seconds: float, load: Load) -> str | None:
         if seconds >= self._max_time:
-            return "max time"
+            return REACHED_MAX_TIME
         if load.jobs_left <= 0 and not load.may_return_jobs:
             return REACHED_MAX_JOBS
         return REACHED_MAX_MEMORY if load.memory > self._max_memory else None

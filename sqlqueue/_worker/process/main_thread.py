@@ -6,10 +6,14 @@ from __future__ import annotations
 
 import contextlib
 import faulthandler
+import math
 import queue as stdlib_queue  # gevent replaces its classes, maybe after this import
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
+
+from sqlqueue._model.health_thresholds import UNHEALTHY_AFTER
 
 from .output import outlive_readers
 from .signals import SHOW_STACKS, in_main_thread, tuned_interpreter
@@ -34,6 +38,14 @@ class MainThread:
         self._signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
         self._was_signalled = False
         self._watchdog: float | None = None
+        self._slept_at = math.inf
+
+    @property
+    def stall(self) -> str | None:
+        """
+        The reason for a failed liveness probe if the thread has not come back to `sleep` for long.
+        """
+        return "the supervising thread is held up" if time.monotonic() - self._slept_at > UNHEALTHY_AFTER else None
 
     @contextlib.contextmanager
     def owning_process(self, watchdog: float | None = None, *, is_hosted: bool = False) -> Iterator[None]:
@@ -61,6 +73,7 @@ class MainThread:
         Sleep until the time is over, a signal arrives or `wake` is called.
         """
         self._reset_watchdog()
+        self._slept_at = time.monotonic()
         try:
             number = self._signals.get(timeout=seconds)
         except stdlib_queue.Empty:

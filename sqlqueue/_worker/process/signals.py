@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from queue import SimpleQueue
 from typing import Any
 
-__all__ = ["SHOW_STACKS", "SigtermCopies", "in_main_thread", "tuned_interpreter"]
+__all__ = ["SHOW_STACKS", "SigtermCopies", "in_main_thread", "is_unused", "tuned_interpreter"]
 
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
 SHOW_STACKS: int | None = getattr(signal, "SIGUSR1", None)
@@ -85,7 +85,7 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
 
     for number in numbers:
         _before[number] = signal.signal(number, handle)
-    if SHOW_STACKS is not None and _is_unused(SHOW_STACKS):
+    if SHOW_STACKS is not None and is_unused(SHOW_STACKS):
         _before[SHOW_STACKS] = signal.signal(SHOW_STACKS, lambda number, frame: signals.put(number))
     try:
         with tuned_interpreter():
@@ -113,8 +113,10 @@ def tuned_interpreter() -> Iterator[None]:
         yield
 
 
-def _is_unused(number: int) -> bool:
-    # `signal.getsignal` does not know the handlers of C code, such as that of `faulthandler.register`.
+def is_unused(number: int) -> bool:
+    """
+    Whether a signal has no handler. `signal.getsignal` misses those of C code, as from `faulthandler.register`.
+    """
     handler_of = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
     return handler_of(number) is None  # SIG_DFL
 
