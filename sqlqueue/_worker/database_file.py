@@ -23,8 +23,12 @@ class DatabaseFile:
 
     def find(self, connection: sa.Connection) -> None:
         path = database_of(connection.dialect).file_of(connection)
-        if path and os.path.exists(path):
-            self._found = path, os.stat(path)
+        if not (path and os.path.exists(path)):
+            return
+        # SQLite has resolved symbolic links, but new connections follow them again.
+        given = os.path.abspath(connection.engine.url.database or path)
+        is_same_file = os.path.exists(given) and os.path.samefile(given, path)
+        self._found = given if is_same_file else path, os.stat(path)
 
     @property
     def problem(self) -> str | None:
@@ -40,4 +44,9 @@ class DatabaseFile:
             is_same = False
         except OSError:  # such as a network drive that is away, which statements report
             return None
-        return None if is_same else f"the database file {path} has been deleted or replaced: start the worker again"
+        if is_same:
+            return None
+        return (
+            f"the database file {path} has been deleted or replaced. Start the worker again, but first delete the "
+            "-wal and -shm files of the old database if they are still there: they would corrupt the new one"
+        )

@@ -169,3 +169,15 @@ def test_a_worker_exits_when_its_sqlite_file_is_deleted(host, is_made_again):
     assert "own.db has been deleted or replaced" in worker.log
     if is_made_again:
         assert host.work(f"--url {url} --stop-when-empty").wait() == 0
+
+
+def test_a_worker_exits_when_the_link_to_its_sqlite_file_is_switched(host):
+    for name in ("old.db", "new.db"):
+        assert host.python("-m", "sqlqueue", "migrate", "--url", f"sqlite:///{name}").wait() == 0
+    (host.folder / "link.db").symlink_to("old.db")
+    worker = host.work("--url sqlite:///link.db")
+    worker.await_workers()
+    (host.folder / "next.db").symlink_to("new.db")
+    (host.folder / "next.db").replace(host.folder / "link.db")
+    assert worker.wait() == 1
+    assert "link.db has been deleted or replaced" in worker.log
