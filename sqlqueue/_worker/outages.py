@@ -14,14 +14,16 @@ from sqlqueue._database.advice import unusable
 from sqlqueue._database.errors import is_lack_of_connection
 from sqlqueue._model.health_thresholds import LONGEST_OUTAGE, UNHEALTHY_AFTER
 from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
+from sqlqueue._model.stalled_logs import impatient_logging
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import UnusableDatabase
 
-__all__ = ["NOT_READY_AFTER", "Duty", "OutageMonitor", "OutdatedTables"]
+from .stalls import Stalls
+
+__all__ = ["NOT_READY_AFTER", "OutageMonitor", "OutdatedTables"]
 
 RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
 NOT_READY_AFTER = 5.0  # seconds for which a duty may wait for the database, a lock or the application's code
-HELD_UP = "its thread is held up, probably by a log handler or a listener"
 NO_ANSWER = "the database does not answer"
 PUBLIC_REASONS = {
     ErrorKind.CONFLICT: "another transaction holds a lock",
@@ -63,6 +65,7 @@ class OutageMonitor:
     def __init__(self, patience: float, clock: Callable[[], float], *, waits_for_tables: bool = False) -> None:
         self._clock = clock
         self._waits_for_tables = waits_for_tables
+        self.stalls = Stalls(clock)
         self.patience = patience
         """Seconds that the database may be unreachable before the worker stops. Infinite for an embedded worker."""
         self.lacks_connections = False
@@ -74,9 +77,6 @@ class OutageMonitor:
         self._has_had_answer = False
         self._asking: dict[object, tuple[Duty, float]] = {}
         self._failures: dict[Duty, _Failure] = {}
-        self._step_began: dict[Duty, float] = {}
-        self._last_asked: dict[Duty, float] = {}
-        """When each duty last came back from the database."""
         self._logged: dict[ErrorKind, float] = {}
         self._reminded = -math.inf
 
@@ -91,13 +91,14 @@ class OutageMonitor:
             self._failures.pop(duty, None)
         caller = object()
         self._asking[caller] = duty, began
+        self.stalls.note_asking(is_asking=True)
         try:
             yield
         except Exception as error:
             self._note_failure(duty, began, error)
             raise
         finally:
-            self._last_asked[duty] = self._clock()
+            self.stalls.note_asking(is_asking=False)
             del self._asking[caller]
         self._failures.pop(duty, None)
         self._answered = self._clock()
@@ -113,36 +114,6 @@ class OutageMonitor:
             since = began if before is None else before.since
             self._failures[duty] = _Failure(since, self._clock(), reason, _kind(error))
 
-    def timing(self, duty: Duty, step: Callable[[float], float]) -> Callable[[float], float]:
-        """
-        Wrap the step of a duty's loop, so that `held_up_for` knows it.
-        """
-
-        def timed(now: float) -> float:
-            self._step_began[duty] = now
-            try:
-                return step(now)
-            finally:
-                del self._step_began[duty]
-
-        return timed
-
-    def held_up_for(self, duty: Duty) -> float:
-        """
-        For how long a duty's step has been running without the database. Usually it is then in the application's code.
-        """
-        began = self._step_began.get(duty)
-        if began is None or duty in [asker for asker, _ in list(self._asking.values())]:
-            return 0.0
-        return self._clock() - max(began, self._last_asked.get(duty, began))
-
-    def find_held_up(self, seconds: float) -> str | None:
-        """
-        Say which duty has been held up for this long, if any.
-        """
-        duties = (duty for duty in list(self._step_began) if self.held_up_for(duty) > seconds)
-        return next((f"it cannot {duty}: {HELD_UP}" for duty in duties), None)
-
     @property
     def obstacle(self) -> str | None:
         """
@@ -155,7 +126,7 @@ class OutageMonitor:
         for duty, began in list(self._asking.values()):
             if began < long_ago:
                 return f"it cannot {duty}: {NO_ANSWER}"
-        return self.find_held_up(NOT_READY_AFTER)
+        return self.stalls.longer_than(NOT_READY_AFTER)
 
     @property
     def trouble(self) -> str | None:
@@ -175,7 +146,7 @@ class OutageMonitor:
         since, duty, reason = min(stalls, default=(math.inf, "", ""))
         if self._clock() - since > UNHEALTHY_AFTER:
             return f"it cannot {duty}: {reason}"
-        return self.find_held_up(UNHEALTHY_AFTER)
+        return self.stalls.longer_than(UNHEALTHY_AFTER)
 
     def _current_failures(self) -> dict[Duty, _Failure]:
         now = self._clock()
@@ -216,7 +187,8 @@ class OutageMonitor:
         if now - self._logged.get(kind, -math.inf) >= LOG_AGAIN_AFTER:  # the same error comes with every poll
             self._logged[kind] = now
             reason = first_line(error) if kind.is_transient else verdict
-            log.warning("trouble with the database, trying again: %s", reason)
+            with impatient_logging():  # the caller has to try again
+                log.warning("trouble with the database, trying again: %s", reason)
 
     def _may_pass(self, kind: ErrorKind) -> bool:
         if kind is ErrorKind.MISSING_TABLES:

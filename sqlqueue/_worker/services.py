@@ -105,6 +105,7 @@ class Services:
         outages = OutageMonitor(patience, clock, waits_for_tables=settings.waits_for_tables)
         self.file = DatabaseFile()
         self.outages = outages
+        self.stalls = outages.stalls
         grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
         self._grace = grace
         consumer = Consumer(database, registry, listeners, clock, grace.seconds)
@@ -113,7 +114,7 @@ class Services:
         self.ended = ended
         self.listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
         self.pulse = Pulse(settings, clock, database, parts.schedules)
-        reporter = OutcomeReporter(settings.name, listeners, in_flight)
+        reporter = OutcomeReporter(settings.name, listeners, in_flight, self.stalls)
         self.reporter = reporter
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages, grace)
@@ -132,7 +133,19 @@ class Services:
         self.intake = intake
         refusals = Refusals(settings.lease, grace.seconds_for_outages)
         self.settler = Settler(
-            settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, refusals, ended, wakeup
+            settings.name,
+            clock,
+            consumer,
+            emit,
+            in_flight,
+            intake,
+            series,
+            reporter,
+            outages,
+            self.stalls,
+            refusals,
+            ended,
+            wakeup,
         )
         self.claimer = Claimer(
             settings,
@@ -193,7 +206,7 @@ class Services:
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, watched(self._row.beat))])
         # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
         lost_claims = Task("lost claims", REPAIR_EVERY, self.consumer.writer.return_lost_claims)
-        self.maintenance = Periodic(environment, [*chores, lost_claims])
+        self.maintenance = Periodic(environment, [*chores, lost_claims, Task("outcomes", 1.0, self.settler.relieve)])
 
     @property
     def is_claiming(self) -> bool:

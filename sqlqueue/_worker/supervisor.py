@@ -92,7 +92,7 @@ class Supervisor:
         self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.may_connect)
         self._claiming = self._service("claim", self._claim, Urgency.JOBS)
         self._settling = self._service("settle", self._settle, Urgency.JOBS)
-        renew = services.outages.timing("renew", services.renewer.step)
+        renew = services.stalls.timed("renew", services.renewer.step)
         self._renewing = self._service("renew", partial(self._repeat, renew), Urgency.RENEWAL)
         beat = partial(self._repeat, services.heartbeat.step, then=services.deregister)
         fire = partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)
@@ -130,7 +130,7 @@ class Supervisor:
         """
         outages = self.services.outages
         # In an outage a loop may hang in a statement that is not one of its duties.
-        held_up = None if self.services.has_seen_outage else outages.find_held_up(UNHEALTHY_AFTER)
+        held_up = None if self.services.has_seen_outage else self.services.stalls.longer_than(UNHEALTHY_AFTER)
         not_live = held_up or self._main.stall
         if self.reason is not None:
             return Health(self._jobs.describe_wait(self.reason), not_live)
@@ -261,13 +261,13 @@ class Supervisor:
                 for thread in self._periodic:  # not before, or two threads would fire the first schedules
                     thread.start()
                 self._is_serving = True
-                step = services.outages.timing("claim", services.claimer.step)
+                step = services.stalls.timed("claim", services.claimer.step)
                 _step_while(lambda: services.is_claiming, step, services.claimer.sleep)
 
     def _settle(self) -> None:
         settler = self.services.settler
         assert isinstance(settler.wakeup, SocketWakeup)
-        step = self.services.outages.timing("settle", settler.step)
+        step = self.services.stalls.timed("settle", settler.step)
         _step_while(lambda: not (settler.is_closed or self._closing.is_set()), step, settler.wakeup.wait)
 
     @impatient_logging()  # a stalled log must stop neither renewals nor heartbeats
@@ -358,7 +358,9 @@ class Supervisor:
             last_try = self._thread("settle", impatient_logging()(services.settler.settle_rest))
             last_try.start()
             last_try.join(max(until - time.monotonic(), LAST_SETTLE_SECONDS))
-        written = set(services.settler.being_reported)
+        written = services.settler.unreported
+        if written:
+            log.warning("%d outcomes are written, but the log or a listener has not taken them in time", len(written))
         for held in services.in_flight.all():
             if held not in written:
                 log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
@@ -383,7 +385,7 @@ class Supervisor:
             self._settling.join(shutdown.SHUTDOWN_POLL_SECONDS)
 
     def _is_settler_held_up(self) -> bool:
-        return self.services.outages.held_up_for("settle") > LOG_PATIENCE
+        return self.services.settler.held_up_for > LOG_PATIENCE
 
 
 def _step_while(

@@ -87,11 +87,31 @@ def test_the_shutdown_timeout_does_not_wait_for_the_log(host, pipe, options):
     assert (job.state, job.attempts) == ("waiting", 0)
 
 
-def test_outcomes_that_have_waited_for_the_log_are_written_at_the_exit(host, pipe):
-    worker = stall_on_a_failure(host, pipe, "--shutdown-timeout 2")
+def test_outcomes_are_written_while_the_log_stalls(host, pipe):
+    worker = stall_on_a_failure(host, pipe, "--shutdown-timeout 0")
     (host.folder / "go").touch()
+    eventually(lambda: not host.queue.find())
     assert worker.stop() == 1
-    assert host.queue.find() == []
+
+
+def test_a_long_queue_of_short_jobs_leaves_nothing_to_repeat(host, pipe):
+    with host.queue.begin() as session:
+        for _ in range(12_000):
+            host.queue.push_named(session, "mail", {})
+    port = free_port()
+    host.work(f"--verbose --health-port {port}", **pipe.streams)
+    await_answer(port, "/ready", 503, "it cannot settle")
+    left = host.queue.size("default")
+    assert (left > 0, len(host.notes("mail"))) == (True, 12_000 - left)
+
+
+def test_a_worker_whose_slots_wait_for_the_log_is_not_ready(host, pipe):
+    port = free_port()
+    host.work(f"--verbose --queue default --health-port {port}", **pipe.streams)
+    await_answer(port, "/ready", 200)
+    pipe.fill()
+    host.push("order", {"die_at": "after_soft_rollback"})
+    await_answer(port, "/ready", 503, "a log handler")
 
 
 def test_an_idle_worker_exits_although_its_last_line_cannot_be_written(host, pipe):

@@ -105,7 +105,7 @@ def test_two_signals_return_the_running_jobs_of_all_shards(queue):
         if both_run.wait(PATIENCE) == 0:
             os.kill(os.getpid(), signal.SIGTERM)
             eventually(lambda: worker.status == "stopping")
-            os.kill(os.getpid(), signal.SIGTERM)
+            os.kill(os.getpid(), signal.SIGINT)
         may_end.wait(PATIENCE)
 
     push_on_each(queue, "wait")

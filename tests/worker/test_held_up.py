@@ -74,3 +74,21 @@ def test_a_worker_whose_supervising_thread_hangs_is_not_live(queue, monkeypatch)
         gate.await_arrivals()
         eventually(lambda: supervisor_of(worker).health.not_live == "the supervising thread is held up")
         gate.open()
+
+
+def test_a_forced_stop_writes_the_outcomes_that_wait_for_a_listener(queue, observer, caplog):
+    listener, job = Gate(), Gate()
+    queue.job(name="mail")(lambda: None)
+    queue.job(name="report")(job.pass_through)
+    queue.on(JobProcessed)(lambda event: listener.pass_through())
+    push(queue, "mail")
+    push(queue, "report")
+    with working(queue, shutdown_timeout=0) as worker:
+        job.await_arrivals()
+        listener.await_arrivals()
+        job.open()
+        eventually(lambda: not supervisor_of(worker).services.in_flight.running())
+    listener.open()
+    assert jobs(observer, queue) == []
+    assert "2 outcomes are written" in caplog.text
+    assert "left behind" not in caplog.text

@@ -41,7 +41,7 @@ class Reporter:
         listeners: Listeners,
         forwarded: Iterable[type[Event]],
         *,
-        reports_health: bool,
+        reports_health: bool = False,
     ) -> None:
         self._reports_health = reports_health
         self._channel = channel

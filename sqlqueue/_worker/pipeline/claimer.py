@@ -142,7 +142,7 @@ class Claimer:
             memory=0.0 if settings.max_memory is None else memory_in_use(),
             is_idle=self._listener.is_listening or idle is not Idle.NO,
             place=self._pulse.place(idle),
-            settler_held_up=self._outages.held_up_for("settle"),
+            settler_held_up=self._settler.held_up_for,
         )
 
     def _claim(self, began: float, claim: ClaimJobs, load: Load) -> None:

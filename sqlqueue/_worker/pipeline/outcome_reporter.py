@@ -15,6 +15,7 @@ from sqlqueue._model.runs.held_job import CANCELLED, HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.telemetry.tracing import report_failure
 from sqlqueue._model.text.failure import one_line
+from sqlqueue._worker.stalls import Stalls
 
 from .in_flight import InFlight
 
@@ -32,8 +33,19 @@ class OutcomeReporter:
     _worker: str
     _listeners: Listeners
     _in_flight: InFlight
+    _stalls: Stalls
     repeated_lock_timeouts: int = 0
     """How often a job that was retried before has given up on a lock that a vanished worker may hold."""
+
+    def finish_committed(self, held: HeldJob) -> None:
+        """
+        Report a job that its own transaction has completed, in the thread of its slot.
+        """
+        if self._listeners.kinds or job_log.speaks(logging.INFO):
+            with self._stalls.timing("report"):
+                self.finish([held], Results())
+        else:
+            self.finish([held], Results())
 
     def finish(self, group: list[HeldJob], results: Results, problem: str = "") -> None:
         """

@@ -5,6 +5,7 @@ Writes how jobs have ended, when `policy/settling.py` says so.
 from __future__ import annotations
 
 import math
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,9 +19,19 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import DONE, RETURNED, Status
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._worker.outages import OutageMonitor
+from sqlqueue._worker.policy.claiming import MAX_HELD_UP
 from sqlqueue._worker.policy.refusals import Refusals
-from sqlqueue._worker.policy.settling import Fold, Settle, Settled, SettlePolicy, WaitToSettle, may_hand_over
+from sqlqueue._worker.policy.settling import (
+    MAX_GROUP_SIZE,
+    Fold,
+    Settle,
+    Settled,
+    SettlePolicy,
+    WaitToSettle,
+    may_hand_over,
+)
 from sqlqueue._worker.settings import Emit
+from sqlqueue._worker.stalls import Stalls
 from sqlqueue._worker.wakeups import Wakeup
 from sqlqueue.events import SettlementFailed
 
@@ -28,6 +39,7 @@ from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .intake import Intake
 from .outcome_reporter import OutcomeReporter
+from .pending_reports import PendingReports
 from .series import OpenSeries
 
 __all__ = ["Settler"]
@@ -48,6 +60,7 @@ class Settler:
     _series: OpenSeries
     _reporter: OutcomeReporter
     _outages: OutageMonitor
+    _stalls: Stalls
     _refusals: Refusals
     _ended: EndedJobs
     _claim_wakeup: Wakeup
@@ -56,8 +69,9 @@ class Settler:
         self.wakeup = self._ended.wakeup
         self.is_awaited = False
         """The claimer waits for the next settlement."""
-        self.being_reported: list[HeldJob] = []
-        """Jobs that are settled, and stay in flight until the log and the listeners have taken their reports."""
+        self._reports = PendingReports(self._reporter)
+        self._writing = threading.Lock()
+        """Held by a step, except while it reports."""
         self._policy = SettlePolicy()
         self._again: list[HeldJob] = []
         """Jobs whose settlement has to be tried again."""
@@ -65,6 +79,7 @@ class Settler:
         """Batches awaiting a fold."""
         self._settled = Settled()
         self._has_freed_jobs = False
+        self._wakes_claimer = False
         self._is_closing = False
 
     @property
@@ -84,6 +99,20 @@ class Settler:
         The leases of the jobs whose settlement has to be repeated, usually because of a lock.
         """
         return [held.lease for held in self._again]
+
+    @property
+    def unreported(self) -> set[HeldJob]:
+        """
+        The jobs that are settled, and stay in flight until the log and the listeners have taken their reports.
+        """
+        return self._reports.jobs
+
+    @property
+    def held_up_for(self) -> float:
+        """
+        For how many seconds the current step has been busy with something other than the database.
+        """
+        return self._stalls.seconds_of("settle")
 
     @property
     def is_idle(self) -> bool:
@@ -110,6 +139,30 @@ class Settler:
         Raises:
             UnusableDatabase: retrying cannot help.
         """
+        with self._writing:
+            self._wakes_claimer = False
+            next_step = self._act(now)
+        self._reports.deliver()
+        if self._wakes_claimer:
+            self._claim_wakeup.set()
+        return next_step
+
+    def relieve(self) -> None:
+        """
+        Write the outcomes of ended jobs while a step waits for the log or a listener. Call it from another thread.
+
+        Otherwise all those jobs would run again if the worker were killed.
+        """
+        if self.held_up_for <= MAX_HELD_UP or not self.backlog or not self._writing.acquire(blocking=False):
+            return
+        try:
+            for _ in range(len(self._ended) // MAX_GROUP_SIZE + 1):
+                self._settle_next(self._clock(), min(len(self._ended), MAX_GROUP_SIZE))
+        finally:
+            self._writing.release()
+            self.wakeup.set()
+
+    def _act(self, now: float) -> float:
         self._ended.wake_at(math.inf)
         self.wakeup.clear()
         following = 0
@@ -144,7 +197,7 @@ class Settler:
                 held.outcome = RETURNED
         ended = [held for held in self._in_flight.all() if held.outcome is not None and not held.outcome.committed]
         candidates = dict.fromkeys(self._again + self._ended.first(len(self._ended)) + ended)
-        written = set(self.being_reported)
+        written = self.unreported
         rest = [held for held in candidates if held not in written]
         try:
             if rest:
@@ -153,7 +206,8 @@ class Settler:
             # One kind of outcome may be what has stopped the worker. Settle each kind alone, so that the others
             # survive.
             for status in Status:
-                unsettled = [held for held in rest if held.lease in self._in_flight]
+                written = self.unreported
+                unsettled = [held for held in rest if held.lease in self._in_flight and held not in written]
                 alike = [held for held in unsettled if held.outcome and held.outcome.status is status]
                 if alike:
                     with suppress(Exception):
@@ -162,6 +216,7 @@ class Settler:
         finally:
             with suppress(*DATABASE_ERRORS):
                 self._consumer.writer.return_lost_claims()
+            self._reports.deliver()
 
     def _settle_next(self, now: float, count: int) -> None:
         resting = self._refusals.resting(now, self._again)
@@ -171,8 +226,7 @@ class Settler:
         self._again = [held for held in self._again if held in resting] + self._settle(group)
         self._ended.drop(count)
         self._policy.observe(self._clock(), self._settled._replace(blocked=len(self._again)))
-        if self._has_freed_jobs or self.is_awaited:
-            self._claim_wakeup.set()
+        self._wakes_claimer |= self._has_freed_jobs or self.is_awaited
 
     def _settle(self, group: list[HeldJob], *, is_last_try: bool = False) -> list[HeldJob]:
         """
@@ -211,17 +265,9 @@ class Settler:
                 is_written = held.delivery.id in results.settled or is_committed
                 if (following := self._series.advance(held, is_written=is_written)) is not None:
                     self._intake.start_next(following, may_run=is_written)
-        self._report(group, results, problem)
+        self._reports.add(group, results, problem)
         self._note(settlements, results, has_keys=bool(keyed))
         return [held for held in group if held.delivery.id in results.blocked]
-
-    def _report(self, group: list[HeldJob], results: Results, problem: str) -> None:
-        earlier = self.being_reported  # not empty if `settle_rest` has overtaken a step
-        self.being_reported = earlier + [held for held in group if held.delivery.id not in results.blocked]
-        try:
-            self._reporter.finish(group, results, problem)
-        finally:
-            self.being_reported = earlier
 
     def _complete_alone(self, held: HeldJob) -> bool:
         """

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
 
-from sqlqueue._consumer.settlements import Results
 from sqlqueue._execution.chunks import into_runs, run_chunk
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
 from sqlqueue._model.jobs.registry import Registry
@@ -254,7 +253,7 @@ class Slots:
         if self._in_flight.end(held, outcome):
             is_on_loop = share is not None  # listeners must not block an event loop
             if outcome.committed and not held.delivery.has_followers and not is_on_loop:
-                self._reporter.finish([held], Results())
+                self._reporter.finish_committed(held)
             else:
                 self._ended.put(held)
         if held.delivery.reclaimed_from is not None:

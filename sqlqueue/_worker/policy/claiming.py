@@ -23,6 +23,7 @@ from .polling import MIN_POLL, PollPolicy
 __all__ = [
     "ERROR_PAUSE",
     "MAX_GATED_PREFETCH",
+    "MAX_HELD_UP",
     "MAX_WAIT",
     "REACHED_MAX_JOBS",
     "REACHED_MAX_MEMORY",
@@ -293,7 +294,7 @@ class ClaimPolicy:
         """
         if busy > self._concurrency + prefetch // 2 or load.unsettled >= MAX_UNSETTLED:
             return 0, 0
-        if load.settler_held_up > MAX_HELD_UP:  # the outcomes of further jobs might never be written
+        if load.settler_held_up > MAX_HELD_UP:  # the reports of further jobs would pile up
             return 0, 0
         wanted = min(self._concurrency + prefetch - busy, MAX_CLAIM_SIZE, load.jobs_left)
         return min(max(self._concurrency - busy, 0), wanted), wanted

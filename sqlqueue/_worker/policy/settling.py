@@ -8,7 +8,7 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
-__all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "WaitToSettle", "may_hand_over"]
+__all__ = ["MAX_GROUP_SIZE", "Fold", "Settle", "SettlePolicy", "Settled", "WaitToSettle", "may_hand_over"]
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
 MIN_SETTLE_INTERVAL = 0.02  # seconds from one group to the next

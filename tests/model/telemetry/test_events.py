@@ -735,7 +735,7 @@ def test_a_worker_that_is_interrupted(queue: Queue, observer: Engine, hangs: boo
         gate.await_arrivals()
         os.kill(os.getpid(), signal.SIGTERM)
         eventually(lambda: worker.status.startswith("stop"), "the first signal")
-        os.kill(os.getpid(), signal.SIGTERM)
+        os.kill(os.getpid(), signal.SIGINT)
 
     worker = Worker(queue)
     helper = threading.Thread(target=signals)

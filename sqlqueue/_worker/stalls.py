@@ -1,0 +1,75 @@
+"""
+Knows which threads of a worker are held up outside the database, which usually means in the application's code.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+__all__ = ["Stalls"]
+
+HELD_UP = "its thread is held up, probably by a log handler or a listener"
+
+
+class Stalls:
+    """
+    Times what the threads do. Any thread may ask for the results.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._busy: dict[int, tuple[str, float]] = {}
+        """By thread: its duty, and since when it has been at it without the database. Infinite during a statement."""
+
+    def timed(self, duty: str, step: Callable[[float], float]) -> Callable[[float], float]:
+        """
+        Wrap the step of a loop.
+        """
+
+        def timed_step(now: float) -> float:
+            thread = threading.get_ident()
+            self._busy[thread] = duty, now
+            try:
+                return step(now)
+            finally:
+                del self._busy[thread]
+
+        return timed_step
+
+    @contextmanager
+    def timing(self, duty: str) -> Iterator[None]:
+        """
+        Time a block in a thread that has no timed step.
+        """
+        thread = threading.get_ident()
+        self._busy[thread] = duty, self._clock()
+        try:
+            yield
+        finally:
+            self._busy.pop(thread, None)
+
+    def note_asking(self, *, is_asking: bool) -> None:
+        """
+        Note that this thread has begun or ceased to wait for the database.
+        """
+        thread = threading.get_ident()
+        if thread in self._busy:
+            self._busy[thread] = self._busy[thread][0], math.inf if is_asking else self._clock()
+
+    def seconds_of(self, duty: str) -> float:
+        """
+        For how long a duty has been held up. Usually 0, or very little.
+        """
+        now = self._clock()
+        return max([0.0, *[now - since for name, since in list(self._busy.values()) if name == duty]])
+
+    def longer_than(self, seconds: float) -> str | None:
+        """
+        Say which duty has been held up for this long, if any.
+        """
+        long_ago = self._clock() - seconds
+        duties = [duty for duty, since in list(self._busy.values()) if since < long_ago]
+        return f"it cannot {duties[0]}: {HELD_UP}" if duties else None
