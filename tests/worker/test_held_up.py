@@ -39,8 +39,12 @@ def test_a_line_that_cannot_be_written_does_not_stop_the_renewal_of_other_leases
     class Stalling(logging.Handler):
         def emit(self, record):
             if "may run elsewhere" in record.getMessage():
-                log_gate.pass_through()
+                try:
+                    log_gate.pass_through()
+                finally:  # the gate raises when its patience is over
+                    written.append(record)
 
+    written = []
     log_gate, job_gate = Gate(), Gate()
     queue.job(name="report")(job_gate.pass_through)
     push(queue, "report")
@@ -59,6 +63,7 @@ def test_a_line_that_cannot_be_written_does_not_stop_the_renewal_of_other_leases
 
             first = lease_end()
             eventually(lambda: lease_end() > first)
+            assert written == []
             log_gate.open()
             job_gate.open()
     finally:
