@@ -40,9 +40,8 @@ from .settings import Hosting, Settings
 from .startup import check_async_jobs, check_named_shards, check_sessions
 from .supervisor import Supervisor
 
-__all__ = ["Summary", "Worker", "health_of", "process_of", "request_stop", "set_hosting"]
+__all__ = ["Summary", "Worker", "health_of", "process_of", "request_stop", "set_hosting", "wait_for_tables"]
 
-DEFAULT_WAIT = 60.0
 DEFAULT_ASYNC = 100
 MAX_ASYNC = 10_000
 SHORTEST_POLL = 0.005
@@ -102,8 +101,7 @@ class Worker:
         max_jobs: stop after this many jobs.
         max_time: stop claiming after this many seconds.
         max_memory: stop when the process uses more than this many MiB.
-        wait_for_database: how many seconds `run()` waits for the database at the start. The default is 60. If it is
-            given, the worker also waits for the tables to be created.
+        wait_for_database: how many seconds `run()` waits for the database at the start.
         shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are
             returned to the queue, due in 5 s, and have used no attempt. Async handlers are cancelled. Without it the
             worker waits as long as they take.
@@ -137,7 +135,7 @@ class Worker:
         max_jobs: int | None = None,
         max_time: float | timedelta | None = None,
         max_memory: int | None = None,
-        wait_for_database: float | timedelta | None = None,
+        wait_for_database: float | timedelta = 60,
         shutdown_timeout: float | timedelta | None = None,
         poll_max: float | timedelta | None = None,
         notify: bool = True,
@@ -164,10 +162,8 @@ class Worker:
         self.max_jobs: int | None = None if max_jobs is None else check_integer(max_jobs, "max_jobs")
         self.max_time: float | None = None if max_time is None else seconds(max_time, "max_time")
         self.max_memory: int | None = None if max_memory is None else check_integer(max_memory, "max_memory")
-        self.wait_for_database: float = DEFAULT_WAIT
-        if wait_for_database is not None:
-            self.wait_for_database = seconds(wait_for_database, "wait_for_database")
-        self._waits_for_tables = wait_for_database is not None and self.wait_for_database > 0
+        self.wait_for_database: float = seconds(wait_for_database, "wait_for_database")
+        self._waits_for_tables = False
         self.shutdown_timeout: float | None = None
         if shutdown_timeout is not None:
             self.shutdown_timeout = seconds(shutdown_timeout, "shutdown_timeout")
@@ -431,6 +427,13 @@ def settings_of(worker: Worker) -> Settings:
 
 def set_hosting(worker: Worker, hosting: Hosting) -> None:
     worker._hosting = hosting  # noqa: SLF001  # hidden from users, not from this module
+
+
+def wait_for_tables(worker: Worker) -> None:
+    """
+    Let `wait_for_database` apply to missing tables too, as a command does that may start before the migration.
+    """
+    worker._waits_for_tables = True  # noqa: SLF001  # as above
 
 
 def process_of(worker: Worker) -> Process:

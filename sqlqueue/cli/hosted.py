@@ -22,7 +22,7 @@ from sqlqueue._consumer.deliveries import check_queues
 from sqlqueue._model.jobs.tasks import ADAPTER_JOBS
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.settings import Hosting
-from sqlqueue._worker.worker import Worker, health_of, request_stop, set_hosting
+from sqlqueue._worker.worker import Worker, health_of, request_stop, set_hosting, wait_for_tables
 from sqlqueue.errors import OptionError
 
 from .work import metrics_served, probes_served, work
@@ -80,6 +80,8 @@ class HostedWorker:
                 raise OptionError(f"the worker cannot take the queue {name!r}: {error}") from None
         chosen = dict.fromkeys(queues, 1) if len(queues) > 1 else list(queues)
         self.worker: Worker = Worker(queue.shard(shard), chosen, **options)
+        if options.get("wait_for_database"):
+            wait_for_tables(self.worker)
         if node is not None:
             self.worker.name += ":" + re.sub(r"[^A-Za-z0-9_.@-]", "-", node)[:MAX_NODE_NAME]
         self.exit_code: int = 1

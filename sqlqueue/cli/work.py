@@ -33,7 +33,7 @@ from sqlqueue._worker.health import Health
 from sqlqueue._worker.isolation.template import CAN_FORK
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.output import exit_now
-from sqlqueue._worker.worker import health_of, settings_of
+from sqlqueue._worker.worker import health_of, settings_of, wait_for_tables
 from sqlqueue.events import Event
 
 from ._types import DURATION, MEBIBYTES, Parsed, choice
@@ -208,6 +208,8 @@ def work(
     context = click.get_current_context()
     if context.get_parameter_source("concurrency") is ParameterSource.DEFAULT:
         del options["concurrency"]  # the application's library may have another default
+    if options["wait_for_database"] is None:
+        del options["wait_for_database"]
     if fork and not CAN_FORK:
         raise WrongUsage("--fork needs Linux")
     if fork and metrics_port is not None:
@@ -295,7 +297,10 @@ class _Application:
         for library in parts_of(queue).registry.libraries:
             if concurrency := library.default_concurrency():
                 options = {"concurrency": concurrency} | options
-        return Worker(queue, queue_factory=self.load_in_child, **options)
+        worker = Worker(queue, queue_factory=self.load_in_child, **options)
+        if options.get("wait_for_database"):
+            wait_for_tables(worker)
+        return worker
 
     def forking(self, worker: Worker) -> AbstractContextManager[Callable[[], int]]:
         """

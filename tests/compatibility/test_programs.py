@@ -24,7 +24,6 @@ EXEMPT = {
     r"(Death\.strikes|Drained\.add|Pushes\.push|InlineRuns\.(push|once|commits|first_times|takes_any_session))\b": "hooks for the library",
     r"(ClaimingMethods\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading-older.md",
     r"(Queue|JobContext)\.__init__\((queue_middleware|headers)\) changed default": "None means the same as the empty mapping",
-    r"Worker\.__init__\(wait_for_database\) changed default": "None means 60, as before",
     r"DefiningMethods\.schedule\(timezone\) changed default": "None is the time zone of the queue, which is UTC unless it is given",
     r"FailedJobs\.count\((self|queue)\) changed kind": "as a keyword it is one of the filters",
     r"Headers\.(are_read|reading) removed": "hooks for the library",

@@ -208,7 +208,7 @@ def test_children_survive_the_first_signal_but_not_the_second(host: Host) -> Non
     worker.await_log("no more jobs are taken")
     (host.folder / "go").touch()
     assert host.notes("done") == ["wait"]
-    assert worker.stop() == 1
+    assert worker.stop(signal.SIGINT) == 1
     await_death(*pids.split())
     assert host.queue.get(id).attempts == 0
 
