@@ -66,7 +66,12 @@ class RunningJobs:
         jobs = [held for held in self.all() if held.delivery.chunk in (None, held.delivery.id)]
         if not jobs:
             log.warning("no job is running")
-        for held, frames in self._stacks_of(jobs).items():
+        try:
+            stacks = self._stacks_of(jobs)
+        except Exception as error:  # an error in a worker's thread would stop the worker
+            log.warning("the stacks of the running jobs cannot be read: %s", error)
+            return
+        for held, frames in stacks.items():
             now = time.monotonic()
             message = "job %d (%s) has been running for %.0f s, and is at %s"
             log.warning(message, *held.label, now - (held.started or now), describe_stack(frames), job=held.delivery)

@@ -97,3 +97,17 @@ def test_a_forced_stop_writes_the_outcomes_that_wait_for_a_listener(queue, obser
     assert jobs(observer, queue) == []
     assert "2 outcomes are written" in caplog.text
     assert "left behind" not in caplog.text
+
+
+def test_an_error_in_reading_the_stacks_costs_no_job(queue, monkeypatch, caplog):
+    gate = Gate()
+    monkeypatch.setattr("sqlqueue._worker.pipeline.host.find_job_stacks", lambda tasks: 1 / 0)
+    queue.job(name="report")(gate.pass_through)
+    push(queue, "report")
+    with working(queue) as worker:
+        gate.await_arrivals()
+        supervisor_of(worker).show_stacks()
+        eventually(lambda: "division by zero" in caplog.text)
+        assert worker.status == "running"
+        gate.open()
+    assert worker.summary.counts["done"] == 1
