@@ -28,7 +28,8 @@ class DatabaseFile:
         # SQLite has resolved symbolic links, but new connections follow them again.
         given = os.path.abspath(connection.engine.url.database or path)
         is_same_file = os.path.exists(given) and os.path.samefile(given, path)
-        self._found = given if is_same_file else path, os.stat(path)
+        watched = given if is_same_file else path
+        self._found = watched, os.stat(path)
 
     @property
     def problem(self) -> str | None:

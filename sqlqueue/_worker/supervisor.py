@@ -45,7 +45,7 @@ from .wakeups import SocketWakeup
 __all__ = ["Supervisor"]
 
 LAST_SETTLE_SECONDS = 1.0  # the last settlement gets this long even when the grace period is over
-SWEEP_SECONDS = 3.0
+SWEEP_SECONDS = 3.0  # a cron worker with `--max-time=55` is still gone before the next one starts
 
 
 class Supervisor:

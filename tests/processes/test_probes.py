@@ -2,6 +2,7 @@
 `--health-port`: what `/live` and `/ready` answer, and when.
 """
 
+import re
 import socket
 from contextlib import ExitStack
 
@@ -70,10 +71,7 @@ def test_in_an_outage_a_worker_is_live_and_not_ready(host, database, port, is_si
         else:
             network.refuse()
         reason = await_answer(port, "/ready", 503, ": the database ")
-        assert (
-            reason in ("it cannot claim: the database cannot be reached\n", "it cannot claim: the database does not answer\n") or is_silent
-        )
-        assert "127.0.0.1" not in reason
+        assert re.fullmatch(r"it cannot (claim|listen): the database (cannot be reached|does not answer)\n", reason)
         assert probe(port, "/live") == (200, "ok\n")
         network.heal()
         await_answer(port, "/ready", 200)

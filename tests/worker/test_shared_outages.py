@@ -253,6 +253,14 @@ def test_a_short_run_that_has_waited_for_the_database_gives_the_grace(queue, wor
     assert runs == []
 
 
+def test_a_short_run_whose_start_has_hung_without_an_error_gives_the_grace(queue, worker, runs, monkeypatch):
+    monkeypatch.setattr("sqlqueue._worker.services.SLOW_START", 0)
+    lease_elsewhere(queue)
+    Clock(queue).advance(2 * LEASE)
+    assert not Worker(queue).run_once()
+    assert runs == []
+
+
 def test_a_worker_that_stops_when_empty_waits_for_the_end_of_its_grace(queue, runs):
     lease_elsewhere(queue)
     with SteppedWorker(queue, lease=LEASE, stop_when_empty=True) as worker:

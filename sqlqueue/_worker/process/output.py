@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["exit_now", "outlive_readers"]
 
-FLUSH_SECONDS = 2.0
+FLUSH_SECONDS = 2.0  # how long a forced exit waits for the log
 READER_HAS_GONE = (errno.EPIPE, errno.ECONNRESET, errno.EIO)  # a pipe, a socket, a terminal
 OUTPUTS = (1, 2)
 
@@ -67,7 +67,7 @@ def exit_now(code: int) -> NoReturn:
     """
     try:
         start_thread("sqlqueue-flush", _flush).join(FLUSH_SECONDS)
-    except RuntimeError:  # Python is shutting down, and starts no threads
+    except RuntimeError:  # no thread can be started, and a flush in this one could block
         pass
     finally:
         os._exit(code)

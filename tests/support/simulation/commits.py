@@ -33,8 +33,8 @@ RESOLUTION = 0.002
 HAND_BACK_DELAY = 5.0
 LOCKED_KEY_DELAY = 2.0
 FREE_DELAY = 1.0
-LONGEST_DEPLOY_DELAY = 60.0
 """Until a job that could not start is due again, more or less a quarter."""
+LONGEST_DEPLOY_DELAY = 60.0
 UP_TO = "released within"
 """A settlement whose delay may be shorter."""
 
