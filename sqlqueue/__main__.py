@@ -47,8 +47,7 @@ def _load() -> Callable[..., object]:
     gc.disable()
     from .cli import main as program
 
-    for name in sys.argv[1:2]:
-        program.commands.get(name)  # imports the command
+    program.commands.get(_command_name())  # imports the command
     if not _is_worker():  # a worker freezes later, with the application, unless something is frozen already
         gc.freeze()
     if was_enabled:
@@ -56,8 +55,21 @@ def _load() -> Callable[..., object]:
     return program
 
 
+def _command_name() -> str:
+    """
+    The first argument after a leading `--app`.
+    """
+    arguments = iter(sys.argv[1:])
+    for argument in arguments:
+        if argument in ("-A", "--app"):
+            next(arguments, None)
+        elif not argument.startswith(("-A", "--app=")):
+            return argument
+    return ""
+
+
 def _is_worker() -> bool:
-    return sys.argv[1:2] == ["work"]
+    return _command_name() == "work"
 
 
 def _stop(number: int, frame: FrameType | None) -> None:

@@ -24,11 +24,12 @@ from sqlqueue._worker.process.import_path import add_current_directory
 from sqlqueue.errors import OptionError, SqlQueueError
 
 from .app_lookup import APP, App, import_app, import_hint
+from .env_file import load_env_file, unset_variables
 from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
 from .program import Program, main
-from .project import PYPROJECT, find_root, move_to, read_settings
+from .project import PYPROJECT, env_file_in, find_root, move_to, read_settings
 from .shards import CURRENT_SHARD, HasShards, on_all_shards
 
 __all__ = [
@@ -116,7 +117,8 @@ def user_code(setting: str) -> Iterator[None]:
         except ImportError:  # Python 3.15 imports the broken package again while it looks for a hint
             text = f"{''.join(traceback.format_tb(inside))}{type(error).__name__}: {error}\n"
         tell(logging.ERROR, printable(PASSWORD.sub(r"\1:***@", text), keep_newlines=True).removesuffix("\n"))
-        raise WrongUsage(f"{setting}: the error above comes from your code{import_hint(error)}") from error
+        message = f"{setting}: the error above comes from your code{import_hint(error)}"
+        raise WrongUsage(message, may_lack_variable=not isinstance(error, ImportError | SyntaxError)) from error
 
 
 # --- common options
@@ -153,24 +155,27 @@ def _remember(context: click.Context, option: click.Parameter, value: Any) -> No
         value = value[-1] if value else None
     elif option.name == "shard":
         value = [name for text in value for name in split_list(text, "--shard", "shard")]
+    elif option.name == "app" and value is None:
+        value = context.ensure_object(dict).get("leading_app")
     context.ensure_object(dict)[option.name] = value
 
 
-def _common(name: str, metavar: str, help: str, **settings: Any) -> Decorator:
+def _common(names: str, metavar: str, help: str, **settings: Any) -> Decorator:
     """
     An option that `find_queue` reads, so that no command has to pass it on.
     """
-    return click.option(name, metavar=metavar, help=help, expose_value=False, callback=_remember, **settings)
+    return click.option(*names.split(), metavar=metavar, help=help, expose_value=False, callback=_remember, **settings)
 
 
 takes_app: Decorator = with_options(
     _common(
-        "--app",
+        "--app -A",
         "MODULE[:NAME]",
         "Your Queue, an object with a .queue, or a function that returns one, as in shop:create(). "
         "A module with one Queue needs no NAME.",
     ),
     _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable.", multiple=True),
+    _common("--env-file", "PATH", "Read environment variables from this file. Those that are set already stay."),
     _common("--shard", "NAME,…", "Only these shards of your Queue. Repeatable.  [default: all]", multiple=True),
 )
 takes_database: Decorator = with_options(
@@ -216,10 +221,11 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, looku
     if (source := parts_of(queue).database.source) is None:
         raise WrongUsage(
             "no database: name it, as in --url sqlite:///shop.db, "
-            "or let your application set it, as in --app 'shop:create_app()'"
+            "or let your application set it, as in --app 'shop:create_app()'",
+            may_lack_variable=True,
         )
     if not may_create and (file := missing_file(source)) is not None:
-        raise Failure(f"there is no database {file}; to create it, run: sqlqueue migrate")
+        raise Failure(f"there is no database {file}; to create it, run: sqlqueue migrate", may_lack_variable=True)
     return queue
 
 
@@ -238,17 +244,23 @@ def find_queue(*, needs_app: bool = False, lookup: Lookup = import_app) -> Queue
     enter_project()
     app = None if names_tables else setting("app")
     if needs_app and app is None:
-        raise WrongUsage("no application: name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)")
+        advice = "name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)"
+        raise WrongUsage(f"no application: {advice}", may_lack_variable=True)
     queue = Queue(prefix=prefix, schema=schema) if app is None else _load(*app, lookup)
     url = setting("url")
     if url is not None and _keeps_its_database(queue):
         tell(logging.WARNING, f"{url[1]} is not used, because the given application has a database of its own")
     elif url is not None:
-        configure(queue, *url, is_from_project=_given("url") is None)
+        configure(queue, *url, is_from_project=_is_url_from_project())
     context.call_on_close(queue.close)
     if names := dict.fromkeys(context.obj["shard"]):
         return narrowed(queue, names) if len(names) > 1 else queue.shard(*names)
     return queue
+
+
+def _is_url_from_project() -> bool:
+    given = _given("url")
+    return given is None or given[1] in click.get_current_context().obj.get("project_variables", ())
 
 
 def _keeps_its_database(queue: Queue) -> bool:
@@ -282,24 +294,44 @@ def setting(name: str) -> tuple[str, str] | None:
 
 
 def _given(name: str) -> tuple[str, str] | None:
-    value = click.get_current_context().obj[name]
+    value = click.get_current_context().obj.get(name)
     variable = f"SQLQUEUE_{name.upper()}"
     if value is not None:
-        return value, f"--{name}"
+        return value, f"--{name.replace('_', '-')}"
     return (os.environ[variable], variable) if os.environ.get(variable) else None
 
 
 def enter_project() -> None:
     """
-    In a subdirectory of the project that the command needs, change to its root until the command ends.
+    Give the command its directory and its environment variables, until it ends.
+    """
+    context = click.get_current_context()
+    if "started_in" in context.obj:  # child processes inherit it, with the directory and the variables
+        return
+    context.obj["started_in"] = None
+    if (given := _given("env_file")) is not None:  # first, because it may name the application
+        _read_env_file(context, *given)
+    _enter_root(context)
+    # A project's file may be missing, as it is in production.
+    if given is None and (path := env_file_in(Path(PYPROJECT))) is not None and os.path.exists(path):
+        context.obj["project_variables"] = _read_env_file(context, path, f"env_file in {PYPROJECT}")
+
+
+def _read_env_file(context: click.Context, path: str, source: str) -> set[str]:
+    names = load_env_file(Path(path), source)
+    context.obj["has_read_env_file"] = True
+    if not context.obj.get("owns_process"):
+        context.find_root().call_on_close(partial(unset_variables, names))
+    return names
+
+
+def _enter_root(context: click.Context) -> None:
+    """
+    In a subdirectory of the project that the command needs, change to its root.
 
     Only then do the application's relative paths, such as that of a SQLite file, mean what they mean in the root.
     """
-    context = click.get_current_context()
-    if "started_in" in context.obj:  # child processes inherit it, and the directory too
-        return
-    context.obj["started_in"] = None
-    names = ["url"] if _names_tables(context) else ["app", "url"]
+    names = ["url", "env_file"] if _names_tables(context) else ["app", "url", "env_file"]
     sources = {name: _given(name) for name in names}
     given = {name: None if found is None else found[0] for name, found in sources.items()}
     if (root := find_root(given, partial(tell, logging.WARNING))) is None:
@@ -347,7 +379,7 @@ def read_url(url: str, source: str) -> str:
         return url
     variable = url.removeprefix("env:")
     if not os.environ.get(variable):
-        raise WrongUsage(f"{source}: the environment variable {variable} is not set")
+        raise WrongUsage(f"{source}: the environment variable {variable} is not set", may_lack_variable=True)
     return os.environ[variable]
 
 

@@ -13,7 +13,7 @@ import click
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from sqlqueue._database.advice import unusable
-from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
+from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob, UnusableDatabase
 
 from .output import printable
 
@@ -25,10 +25,14 @@ PASSWORD = re.compile(r"(://[^/\s:@]*):(?!password@)[^\s]*@")  # an example may 
 class Failure(click.ClickException):
     """
     One line that says why the command has failed. The program exits 1.
+
+    Args:
+        may_lack_variable: the cause may be an environment variable that is not set.
     """
 
-    def __init__(self, message: str) -> None:
+    def __init__(self, message: str, *, may_lack_variable: bool = False) -> None:
         super().__init__(printable(PASSWORD.sub(r"\1:***@", " ".join(message.split()))))
+        self.may_lack_variable = may_lack_variable
 
 
 class WrongUsage(Failure):
@@ -55,9 +59,9 @@ def in_one_line() -> Iterator[None]:
     except (ArgumentError, OptionError, RegistrationError, UnknownJob) as error:
         raise WrongUsage(str(error)) from error
     except SqlQueueError as error:
-        raise Failure(str(error)) from error
+        raise Failure(str(error), may_lack_variable=isinstance(error, UnusableDatabase)) from error
     except DBAPIError as error:
-        raise Failure(str(unusable(error))) from error
+        raise Failure(str(unusable(error)), may_lack_variable=True) from error
     except SQLAlchemyError as error:
         raise Failure(f"the database cannot be used: {error}") from error
     except (TypeError, ValueError) as error:

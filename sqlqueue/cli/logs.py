@@ -131,11 +131,14 @@ def use_json() -> ExitStack:
 
 
 @contextmanager
-def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
+def log_to_stderr(*, verbose: bool, as_json: bool = False, level: str | None = None) -> Iterator[None]:
     """
     Print the library's lines unless the application does, and the application's lines unless it has a handler for them.
 
     The root logger gets no handler, which would turn a later `logging.basicConfig()` into a no-op.
+
+    Args:
+        level: replaces the levels of the root logger and of the library's.
     """
     root = logging.root
     library = logging.getLogger("sqlqueue")
@@ -178,6 +181,12 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
         if not configured and root.level == logging.WARNING:
             undo.callback(root.setLevel, root.level)
             root.setLevel(logging.INFO)
+        if level is not None:
+            number = logging.getLevelNamesMapping()[level.upper()]
+            levels = {root: number, library: number, jobs: logging.INFO if verbose else max(number, logging.WARNING)}
+            for logger, own_level in levels.items():
+                undo.callback(logger.setLevel, logger.level)
+                logger.setLevel(own_level)
         loggers = [library]
         if as_json:
             warnings_logger = logging.getLogger("py.warnings")

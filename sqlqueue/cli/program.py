@@ -52,6 +52,13 @@ COMMANDS = {
     "work": ("work", "Run jobs until stopped."),
     "workers": ("status", "Show the running workers and their jobs."),
 }
+# Words that are no command. The most similar command, such as `restart` for `retry`, would do something else.
+MEANT = {
+    **dict.fromkeys(("retry", "requeue", "rerun", "resend", "replay"), "failed retry"),
+    **dict.fromkeys(("worker", "start", "run"), "work"),
+    **{word: f"jobs {word}" for word in ("cancel", "list", "show")},
+    "forget": "failed forget",
+}
 
 
 class _Placeholder(click.Command):
@@ -76,8 +83,16 @@ class Program(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         click.Group(commands=getattr(self.commands, "data", self.commands)).format_commands(ctx, formatter)
 
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in MEANT and args[0] not in self.commands and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}. Did you mean {MEANT[args[0]]!r}?")
+        return super().resolve_command(ctx, args)
+
     def invoke(self, ctx: click.Context) -> Any:
-        from .errors import in_one_line
+        from .env_file import env_file_hint
+        from .errors import Failure, in_one_line
 
         for stream in (sys.stdout, sys.stderr):
             if (reconfigure := getattr(stream, "reconfigure", None)) is not None:
@@ -87,6 +102,8 @@ class Program(click.Group):
             with in_one_line():
                 return super().invoke(ctx)
         except click.ClickException as error:
+            if isinstance(error, Failure) and error.may_lack_variable and not options.get("has_read_env_file"):
+                error.message += env_file_hint()
             if options.get("as_json"):
                 raise _JSONFailure(error) from error
             raise
@@ -109,7 +126,8 @@ class _JSONFailure(click.ClickException):
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
 )
 @click.version_option(__version__, message="sqlqueue %(version)s")
-def main() -> None:
+@click.option("--app", "-A", metavar="MODULE[:NAME]", help="The command's --app, which may also stand before it.")
+def main(app: str | None = None) -> None:
     """
     A job queue in your SQL database.
 
@@ -119,3 +137,4 @@ def main() -> None:
 
     Exit codes: 0 success, 1 failure, 2 wrong usage.
     """
+    click.get_current_context().ensure_object(dict)["leading_app"] = app

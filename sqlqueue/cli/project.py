@@ -14,7 +14,7 @@ from pathlib import Path
 
 from .errors import WrongUsage
 
-__all__ = ["PYPROJECT", "find_root", "move_to", "read_settings"]
+__all__ = ["PYPROJECT", "env_file_in", "find_root", "move_to", "read_settings"]
 
 PYPROJECT = "pyproject.toml"
 
@@ -31,10 +31,20 @@ def read_settings(path: Path, label: str) -> dict[str, str]:
     except (ValueError, OSError) as error:
         raise WrongUsage(f"{label} cannot be read: {error}") from error
     settings = project.get("tool", {}).get("sqlqueue", {})
-    has_known_keys = isinstance(settings, dict) and settings.keys() <= {"app", "url"}
+    has_known_keys = isinstance(settings, dict) and settings.keys() <= {"app", "url", "env_file"}
     if not has_known_keys or not all(type(item) is str for item in settings.values()):
-        raise WrongUsage(f"{label}: [tool.sqlqueue] accepts only app and url, and both must be strings")
+        raise WrongUsage(f"{label}: [tool.sqlqueue] accepts only app, url and env_file, and they must be strings")
     return dict(settings)
+
+
+def env_file_in(path: Path) -> str | None:
+    """
+    The setting `env_file`. A faulty file has none, because it must not stop a command that needs no other setting.
+    """
+    try:
+        return read_settings(path, PYPROJECT).get("env_file")
+    except WrongUsage:
+        return None
 
 
 def find_root(given: Mapping[str, str | None], warn: Callable[[str], None]) -> Path | None:
@@ -48,6 +58,8 @@ def find_root(given: Mapping[str, str | None], warn: Callable[[str], None]) -> P
     if path is None:
         return None
     missing = {name for name, value in given.items() if value is None}
+    if env_file_in(path) is None:
+        missing.discard("env_file")
     package = (given.get("app") or "").replace(":", ".").partition(".")[0]
     is_local = package.isidentifier() and _is_local(package, path.parent)
     needs_code = package.isidentifier() and not is_local and _is_only_in(package, path.parent)
@@ -62,7 +74,8 @@ def find_root(given: Mapping[str, str | None], warn: Callable[[str], None]) -> P
     supplied = missing & settings.keys()
     if is_local:  # an application of its own, such as an example, must not get the project's database
         if supplied:
-            warn(f"url in {label} is not used, because {package} is in the current directory")
+            unused = "url" if "url" in supplied else "env_file"
+            warn(f"{unused} in {label} is not used, because {package} is in the current directory")
         return None
     return path.parent if supplied or (settings and needs_code) else None
 

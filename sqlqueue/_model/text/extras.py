@@ -15,6 +15,7 @@ REQUIREMENTS = {
     "web": ["starlette>=0.40", "jinja2>=3.1", "uvicorn>=0.30"],
     "encryption": ["cryptography>=42.0.0"],
     "reload": ["watchfiles>=1.0"],
+    "dotenv": ["python-dotenv>=1.0.0"],
     "rabbitmq": ["amqp>=5.2"],
     "kafka": ["confluent-kafka>=2.3"],
     "redis": ["redis>=5.0.1"],

@@ -1,0 +1,49 @@
+"""
+The file of environment variables that `--env-file` or `env_file` names.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+from pathlib import Path
+
+from sqlqueue._model.text.extras import install_command
+
+from .errors import WrongUsage
+
+__all__ = ["env_file_hint", "load_env_file", "unset_variables"]
+
+
+def load_env_file(path: Path, source: str) -> set[str]:
+    """
+    Set the file's variables, except those that are set already. Returns the names of the new ones.
+
+    Args:
+        source: what errors call the setting.
+    """
+    try:
+        from dotenv import load_dotenv
+    except ImportError:
+        raise WrongUsage(f"{source} needs another package: {install_command('dotenv')}") from None
+    before = set(os.environ)
+    try:
+        text = path.read_text(encoding="utf-8-sig")  # editors on Windows may write a byte order mark
+        load_dotenv(stream=io.StringIO(text))
+    except OSError as error:
+        raise WrongUsage(f"{source}: {path} cannot be read: {error.strerror}") from None
+    except ValueError:  # its message may quote a secret
+        raise WrongUsage(f"{source}: {path} must be UTF-8 text with lines of the form NAME=value") from None
+    return set(os.environ) - before
+
+
+def unset_variables(names: set[str]) -> None:
+    for name in names:
+        os.environ.pop(name, None)
+
+
+def env_file_hint() -> str:
+    """
+    The end of a message about a setting that a `.env` in the current directory may have. Empty without such a file.
+    """
+    return "; if your settings are in the .env here, add --env-file .env" if os.path.isfile(".env") else ""
