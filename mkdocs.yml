@@ -47,6 +47,7 @@ nav:
       - guides/events.md
       - guides/relay.md
       - guides/shards.md
+      - guides/developing.md
       - guides/testing.md
   - Recipes:
       - recipes/fastapi.md

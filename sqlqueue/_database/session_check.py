@@ -9,7 +9,6 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
-from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -17,18 +16,10 @@ from sqlqueue.errors import SqlQueueError
 
 from . import DATABASE_ERRORS, consumer_engine, database_of, is_temporary
 from .dialects.server_sessions import end_session, mark_session, sessions_of
+from .notes import Note
 from .queue_database import QueueDatabase
 
-__all__ = ["Note", "examine_sessions"]
-
-
-class Note(NamedTuple):
-    """
-    Advice that does not count as a problem, such as a setting that `doctor` cannot check.
-    """
-
-    fact: str
-    advice: str
+__all__ = ["examine_sessions"]
 
 
 POOLER = "connections go through a pooler or proxy, and only it can end the transactions of a host that has vanished"

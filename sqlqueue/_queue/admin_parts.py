@@ -4,6 +4,8 @@ The parts of a queue that a push does not need. They are imported and built on f
 
 from __future__ import annotations
 
+import sqlalchemy as sa
+
 from sqlqueue._admin.batches import Batches
 from sqlqueue._admin.controls import Controls
 from sqlqueue._admin.failed.changed_retries import ChangedRetries
@@ -12,6 +14,7 @@ from sqlqueue._admin.finished_jobs import FinishedJobs
 from sqlqueue._admin.reports import Reports
 from sqlqueue._admin.results import Results
 from sqlqueue._consumer.deliveries import Deliveries
+from sqlqueue._database.joined_database import JoinedDatabase
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.telemetry.event_bus import Listeners
@@ -19,7 +22,7 @@ from sqlqueue._producer.pusher import Pusher
 from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue._schedules.schedules import Schedules
 
-__all__ = ["AdminParts"]
+__all__ = ["AdminParts", "JoinedReports"]
 
 
 class AdminParts:
@@ -44,3 +47,14 @@ class AdminParts:
         self.results: Results = Results(database, registry)
         self.batches: Batches = Batches(database, pusher, self.results)
         self.schedules: Schedules = Schedules(database, registry, pusher, declared)
+
+
+class JoinedReports:
+    """
+    Looks up jobs and results on the caller's connection.
+    """
+
+    def __init__(self, database: QueueDatabase, registry: Registry, connection: sa.Connection) -> None:
+        joined = JoinedDatabase(database, connection)
+        self.reports: Reports = Reports(joined, registry)
+        self.results: Results = Results(joined, registry)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import io
 import os
+from collections.abc import Mapping
 from pathlib import Path
 
 from sqlqueue._model.text.extras import install_command
@@ -42,8 +43,13 @@ def unset_variables(names: set[str]) -> None:
         os.environ.pop(name, None)
 
 
-def env_file_hint() -> str:
+def env_file_hint(options: Mapping[str, object]) -> str:
     """
     The end of a message about a setting that a `.env` in the current directory may have. Empty without such a file.
+
+    Args:
+        options: the command's common options.
     """
-    return "; if your settings are in the .env here, add --env-file .env" if os.path.isfile(".env") else ""
+    if options.get("has_read_env_file") or not os.path.isfile(".env"):
+        return ""
+    return "; if your settings are in the .env here, add --env-file .env"

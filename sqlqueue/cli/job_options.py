@@ -13,9 +13,19 @@ from sqlqueue.errors import LockTimeout
 
 from ._types import QUEUE
 from .app import Decorator, Failure
-from .output import plural
+from .output import plural, reserve_stdout
 
-__all__ = ["JOB_ID", "LIMIT", "change_each", "takes_arguments", "takes_json", "takes_limit", "takes_queue"]
+__all__ = [
+    "JOB_ID",
+    "JOB_IDS",
+    "LIMIT",
+    "change_each",
+    "joined_ids",
+    "takes_arguments",
+    "takes_json",
+    "takes_limit",
+    "takes_queue",
+]
 
 
 class _Id(click.IntRange):
@@ -29,9 +39,27 @@ class _Id(click.IntRange):
         return super().convert(value, param, ctx)
 
 
+class _Ids(_Id):
+    """
+    Ids with commas or whitespace between them. See `joined_ids`.
+    """
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        words = str(value).replace(",", " ").split() or [value]  # an empty value gets the error of a wrong id
+        return [_Id.convert(self, word, param, ctx) for word in words]
+
+
+def joined_ids(context: click.Context, parameter: click.Parameter, lists: Sequence[list[int]]) -> tuple[int, ...]:
+    """
+    The callback of a repeatable parameter of the type `JOB_IDS`.
+    """
+    return tuple(id for ids in lists for id in ids)
+
+
 JOB_ID = _Id(1, 2**63 - 1)
+JOB_IDS = _Ids(1, 2**63 - 1)
 LIMIT = click.IntRange(1, 10**9)
-takes_json: Decorator = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+takes_json: Decorator = click.option("--json", "as_json", is_flag=True, callback=reserve_stdout, help="Print JSON.")
 takes_limit: Decorator = click.option(
     "--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many."
 )

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from sqlqueue._model.text.public_names import with_public_names
 from sqlqueue._model.text.tracebacks import format_error
 from sqlqueue.logs import JobFilter, JSONFormatter
 
@@ -46,7 +47,9 @@ class _TextFormatter(logging.Formatter):
     def formatException(self, ei: Any) -> str:
         _, error, trace = ei
         # Without a traceback there is only the error, which the message names already.
-        return printable(format_error(error, trace).removesuffix("\n"), keep_newlines=True) if trace else ""
+        if not trace:
+            return ""
+        return printable(with_public_names(format_error(error, trace)).removesuffix("\n"), keep_newlines=True)
 
 
 def _prints(handler: logging.Handler) -> bool:

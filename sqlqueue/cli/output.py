@@ -10,6 +10,7 @@ import sys
 import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import redirect_stdout
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
@@ -31,14 +32,17 @@ __all__ = [
     "print_fields",
     "print_json",
     "print_lines",
+    "print_result",
     "print_table",
     "printable",
+    "reserve_stdout",
     "table",
     "terminal_width",
 ]
 
 HARMFUL = ("Cc", "Cf", "Cs", "Cn", "Co", "Zl", "Zp")  # control, invisible and bidirectional characters, lone surrogates
 COLLECTED = "sqlqueue.collected"
+STDOUT = "sqlqueue.stdout"
 
 
 @dataclass(slots=True)
@@ -160,6 +164,23 @@ def print_fields(fields: Mapping[str, object]) -> None:
         click.echo(f"{label:<12}{printable('-' if value is None else str(value))}")
 
 
+def reserve_stdout(context: click.Context, option: click.Parameter, is_set: bool) -> bool:
+    """
+    The callback of a flag whose output a program reads. What the application prints then goes to stderr.
+    """
+    if is_set:
+        context.meta[STDOUT] = sys.stdout
+        context.find_root().with_resource(redirect_stdout(sys.stderr))
+    return is_set
+
+
+def print_result(text: str = "", *, newline: bool = True) -> None:
+    """
+    Print to the real stdout, also after `reserve_stdout`.
+    """
+    click.echo(text, file=click.get_current_context().meta.get(STDOUT), nl=newline)
+
+
 def print_json(value: object) -> None:
     """
     Print JSON, with times in ISO format. With several shards, the value is collected for the summary instead.
@@ -167,7 +188,7 @@ def print_json(value: object) -> None:
     if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
         collected.json = value
         return
-    click.echo(json.dumps(value, indent=2, default=_as_text))
+    print_result(json.dumps(value, indent=2, default=_as_text))
 
 
 def _as_text(value: object) -> str:

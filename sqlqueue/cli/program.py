@@ -102,8 +102,8 @@ class Program(click.Group):
             with in_one_line():
                 return super().invoke(ctx)
         except click.ClickException as error:
-            if isinstance(error, Failure) and error.may_lack_variable and not options.get("has_read_env_file"):
-                error.message += env_file_hint()
+            if isinstance(error, Failure) and error.may_lack_variable:
+                error.message += env_file_hint(options)
             if options.get("as_json"):
                 raise _JSONFailure(error) from error
             raise
@@ -132,8 +132,9 @@ def main(app: str | None = None) -> None:
     A job queue in your SQL database.
 
     Most commands need to know your application or your database. Give them with --app and --url, with the environment
-    variables SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml. A command that
-    uses the pyproject.toml of a parent directory runs in that directory.
+    variables SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml. --env-file,
+    SQLQUEUE_ENV_FILE or env_file names a file of environment variables. A command that uses the pyproject.toml of a
+    parent directory runs in that directory.
 
     Exit codes: 0 success, 1 failure, 2 wrong usage.
     """

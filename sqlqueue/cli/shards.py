@@ -17,7 +17,7 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._queue import Queue, parts_of
 
 from .errors import Failure, NotHere, WrongUsage, in_one_line
-from .output import COLLECTED, Collected, print_json
+from .output import COLLECTED, Collected, print_json, print_result
 
 __all__ = ["CURRENT_SHARD", "FIRST_ANSWER", "HasShards", "on_all_shards"]
 
@@ -85,7 +85,7 @@ def _run_on_each(
         meta[FIRST_ANSWER] = answer
         meta[COLLECTED] = result
         if has_headings:
-            click.echo(f"-- shard {name}")  # a comment in the output of `migrate --sql`
+            print_result(f"-- shard {name}")  # a comment in the output of `migrate --sql`
         try:
             with in_one_line():
                 if isinstance(answer, Exception):
@@ -99,7 +99,7 @@ def _run_on_each(
         if name not in errors or result.json is not None:
             results[name] = result
         if has_headings:
-            click.echo()
+            print_result()
     del meta[COLLECTED]
     return results, errors
 

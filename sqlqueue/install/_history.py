@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import ast
 import re
+from collections.abc import Collection
 from itertools import islice
 from pathlib import Path
 
 import sqlalchemy as sa
 from alembic.script import ScriptDirectory
 
-from sqlqueue._database.schema import Tables
+from sqlqueue._database.schema import Tables, build_tables
 
 from ._tables import names_of
 
@@ -20,12 +21,30 @@ from ._tables import names_of
 NUMBERED_ID = re.compile(r"(?!\d{12}$)(?P<number>\d+)(?P<title>_.+)?")
 
 
-def find_versions(scripts: ScriptDirectory, tables: Tables) -> dict[int, Path]:
+def find_versions(scripts: ScriptDirectory, tables: Tables, synonyms: Collection[str | None] = ()) -> dict[int, Path]:
     """
     The revisions that create or upgrade the tables, by the version that they bring them to.
+
+    Args:
+        synonyms: other values of `schema=` that mean the same tables.
     """
     paths = [Path(revision.path) for revision in scripts.walk_revisions()]
-    return {version: path for path in paths if (version := _version_in(path, tables)) is not None}
+    prefix, _ = names_of(tables)
+    spellings = [*(build_tables(metadata=None, prefix=prefix, schema=schema) for schema in synonyms), tables]
+    versions = ((_version_in(path, spelling), path) for spelling in spellings for path in paths)
+    return {version: path for version, path in versions if version is not None}
+
+
+def has_other_schema(scripts: ScriptDirectory, tables: Tables) -> bool:
+    """
+    Whether a revision upgrades tables of sqlqueue with another value of `schema=`.
+    """
+    for revision in scripts.walk_revisions():
+        for node in _nodes(Path(revision.path)):
+            given = _upgrade_arguments(node)
+            if "version" in given and given.get("schema") != tables.jobs.schema:
+                return True
+    return False
 
 
 def has_call(path: Path, call: str) -> bool:
@@ -60,8 +79,8 @@ def _version_in(path: Path, tables: Tables) -> int | None:
     """
     for node in _nodes(path):
         match node:
-            case ast.Call(func=ast.Attribute(attr="upgrade"), keywords=keywords):
-                given = {keyword.arg: getattr(keyword.value, "value", None) for keyword in keywords}
+            case ast.Call(func=ast.Attribute(attr="upgrade")):
+                given = _upgrade_arguments(node)
                 version = given.get("version")
                 names = (given.get("prefix", "sqlqueue_"), given.get("schema"))
                 if isinstance(version, int) and names == names_of(tables):
@@ -75,6 +94,16 @@ def _version_in(path: Path, tables: Tables) -> int | None:
                 if _mentions(node, "checkpoint"):
                     return 2
     return None
+
+
+def _upgrade_arguments(node: ast.AST) -> dict[str | None, object]:
+    """
+    The keyword arguments if the node is a call of `upgrade`, and otherwise none.
+    """
+    match node:
+        case ast.Call(func=ast.Attribute(attr="upgrade"), keywords=keywords):
+            return {keyword.arg: getattr(keyword.value, "value", None) for keyword in keywords}
+    return {}
 
 
 def _version_created_by(create_table: ast.Call) -> int:

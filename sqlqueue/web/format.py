@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from sqlqueue._admin.jobs.display import (
     can_run_now,
@@ -25,9 +25,26 @@ from sqlqueue._admin.jobs.display import (
     waits_for_ever,
 )
 from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue._model.text.public_names import with_public_names
 from sqlqueue.errors import SqlQueueError
 
-__all__ = ["FILTERS", "describe_error", "plural", "with_notes"]
+__all__ = ["FILTERS", "describe_error", "escape_overrides", "plural", "with_notes"]
+
+OVERRIDES = re.compile("[\u202a-\u202e\u2066-\u2069]")  # they change the direction of the text that follows them
+
+
+def escape_overrides(html: str) -> str:
+    """
+    Show the characters that would reorder text as escapes, as the command line does.
+    """
+    return OVERRIDES.sub(lambda found: f"\\u{ord(found[0]):04x}", html)
+
+
+def _exact(value: object) -> Markup:
+    """
+    Write a value that a form sends back, so that `escape_overrides` leaves it unchanged.
+    """
+    return Markup(OVERRIDES.sub(lambda found: f"&#{ord(found[0])};", escape(value)))
 
 
 def _moment(value: datetime | None) -> str:
@@ -65,6 +82,8 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "count": "{:,}".format,
     "as_json": partial(json.dumps, indent=2, ensure_ascii=False),
     "dotted": _dotted,
+    "exact": _exact,
+    "public_names": lambda text: with_public_names(str(text)),
     "plural": plural,
     "arguments": format_arguments,
     "duration": format_duration,

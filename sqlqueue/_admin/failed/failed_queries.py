@@ -14,6 +14,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
 from sqlqueue._database.schema import Tables
+from sqlqueue._lifecycle.retries import failed_since
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.deliveries.own_headers import without_own_headers
 from sqlqueue._model.text.failure import Reason
@@ -24,6 +25,7 @@ __all__ = [
     "FailedJob",
     "cancelled_among",
     "count_failed",
+    "failed_among",
     "group_failed",
     "list_failed",
     "select_failed",
@@ -118,6 +120,16 @@ def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int
     failed = tables.failed.c
     query = sa.select(failed.id).where(failed.reason == Reason.CANCELLED.value)
     return {id for group in in_groups(ids) for id in connection.scalars(query.where(failed.id.in_(group)))}
+
+
+def failed_among(connection: sa.Connection, tables: Tables, ids: Sequence[int], *, cutoff: datetime) -> list[int]:
+    """
+    The ids among these whose jobs have failed before the cutoff, in ascending order.
+    """
+    failed = tables.failed.c
+    query = sa.select(failed.id, failed_since(tables, cutoff).label("is_new")).order_by(failed.id)
+    queries = (query.where(failed.id.in_(group)) for group in in_groups(sorted(set(ids))))
+    return [row.id for one in queries for row in connection.execute(one) if not row.is_new]
 
 
 def _failed_job(row: sa.Row[Any]) -> FailedJob:

@@ -30,6 +30,7 @@ __all__ = [
     "consumer_url",
     "database_label",
     "database_of",
+    "database_place",
     "has_server",
     "missing_file",
     "read_url",
@@ -84,13 +85,20 @@ def database_label(connection: sa.Connection) -> str:
     The server with its version, and the database, for display.
     """
     dialect = connection.dialect
-    url = connection.engine.url
     title = "MariaDB" if getattr(dialect, "is_mariadb", False) else database_of(dialect).title
     version = ".".join(str(part) for part in dialect.server_version_info or () if isinstance(part, int))
-    place = f"{url.database} on {url.host}" if url.host else url.database
-    if dialect.name == "sqlite" and place and not place.startswith("file:"):
-        place = str(Path(place).absolute())  # two workers may mean different files by the same relative path
+    place = database_place(connection.engine)
     return f"{title} {version}" + (f" ({place})" if place else "")
+
+
+def database_place(source: URL | Engine) -> str | None:
+    """
+    The database's name and host, or the path of its file, for display. It has neither the user nor the password.
+    """
+    url = url_of(source)
+    if not has_server(url) and url.database and not url.database.startswith("file:"):
+        return str(Path(url.database).absolute())  # two workers may mean different files by the same relative path
+    return f"{url.database} on {url.host}" if url.host else url.database
 
 
 def broker_label(source: URL | Engine) -> str:

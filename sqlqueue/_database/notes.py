@@ -1,0 +1,18 @@
+"""
+Advice from a check of the setup.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+__all__ = ["Note"]
+
+
+class Note(NamedTuple):
+    """
+    Advice that does not count as a problem, such as a setting that `doctor` cannot check.
+    """
+
+    fact: str
+    advice: str

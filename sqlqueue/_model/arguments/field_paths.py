@@ -1,0 +1,75 @@
+"""
+Names the field of a pydantic model that is at fault. Values and the keys of dicts may be secret, so they are left out.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+from .annotations import is_typed_dict, parts_of
+
+__all__ = ["describe_changed", "describe_invalid"]
+
+MAX_FIELDS = 3
+SECRET_ADVICE = ": annotate a secret as Annotated[str, Sensitive], which can be restored"
+
+
+def describe_invalid(error: Exception, annotation: Any) -> str:
+    """
+    The fields of a ValidationError with the codes of their errors, as the end of a message. Empty for other errors.
+    """
+    faults: list[str] = []
+    with suppress(Exception):  # a validator may raise anything
+        names = set(_field_names(annotation))
+        for detail in error.errors():  # type: ignore[attr-defined]
+            if path := _path(detail["loc"], names):
+                faults.append(f"{path} ({detail['type']})")
+    faults = list(dict.fromkeys(faults))
+    more = f" and {len(faults) - MAX_FIELDS} more" if len(faults) > MAX_FIELDS else ""
+    return f": check {', '.join(faults[:MAX_FIELDS])}{more}" if faults else ""
+
+
+def describe_changed(value: Any, restored: Any) -> str:
+    """
+    The first field that differs between a value and its restored copy, as the end of a message. Empty if none is known.
+    """
+    path = ""
+    with suppress(Exception):  # the application's classes may raise anything
+        while (difference := next((part for part in _parts(value, restored) if part[1] != part[2]), None)) is not None:
+            step, value, restored = difference
+            path += step
+    advice = SECRET_ADVICE if hasattr(type(value), "get_secret_value") else ""
+    return f", in the field {path.removeprefix('.')}{advice}" if path else advice
+
+
+def _parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
+    """
+    Each step into a value, with what it leads to in the value and in its copy.
+    """
+    if hasattr(type(restored), "model_fields") and isinstance(value, type(restored)):
+        for name in type(restored).model_fields:
+            yield f".{name}", getattr(value, name), getattr(restored, name)
+    elif isinstance(value, list | tuple) and isinstance(restored, list | tuple):
+        for index, (item, restored_item) in enumerate(zip(value, restored, strict=False)):
+            yield f"[{index}]", item, restored_item
+
+
+def _field_names(annotation: Any) -> Iterator[str]:
+    for part in parts_of(annotation, []):
+        if isinstance(fields := getattr(part, "model_fields", None), dict):
+            yield from fields
+            yield from (field.alias for field in fields.values() if field.alias)
+        elif isinstance(part, type) and (dataclasses.is_dataclass(part) or is_typed_dict(part)):
+            yield from part.__annotations__
+
+
+def _path(location: tuple[str | int, ...], names: set[str]) -> str:
+    """
+    The location up to its last declared field. Any other name in it, such as the key of a dict, becomes an asterisk.
+    """
+    steps = [f"[{step}]" if type(step) is int else f".{step if step in names else '*'}" for step in location]
+    last = max((index for index, step in enumerate(location) if step in names), default=-1)
+    return "".join(steps[: last + 1]).removeprefix(".")

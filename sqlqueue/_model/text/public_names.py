@@ -1,0 +1,28 @@
+"""
+The public names of our exceptions, for display. They are stored under the private names that earlier releases used.
+"""
+
+from __future__ import annotations
+
+import re
+
+__all__ = ["stored_name", "with_public_names"]
+
+OUTCOMES = "Discard|Fail|Release|Retry"
+PRIVATE_NAME = re.compile(rf"\bsqlqueue\.(?:_outcomes|_jobs\.outcomes|_model\.deliveries\.outcomes)\.({OUTCOMES})\b")
+PUBLIC_NAME = re.compile(rf"sqlqueue\.({OUTCOMES})", re.IGNORECASE)
+
+
+def with_public_names(text: str) -> str:
+    """
+    Write `sqlqueue.Fail` and the like in an error's class, message or traceback.
+    """
+    return PRIVATE_NAME.sub(r"sqlqueue.\1", text)
+
+
+def stored_name(text: str) -> str:
+    """
+    Translate a displayed class name for a search. Any other text stays as it is.
+    """
+    found = PUBLIC_NAME.fullmatch(text)
+    return text if found is None else f"sqlqueue._outcomes.{found[1]}"
