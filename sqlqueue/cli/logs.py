@@ -185,11 +185,7 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False, level: str | None = N
             undo.callback(root.setLevel, root.level)
             root.setLevel(logging.INFO)
         if level is not None:
-            number = logging.getLevelNamesMapping()[level.upper()]
-            levels = {root: number, library: number, jobs: logging.INFO if verbose else max(number, logging.WARNING)}
-            for logger, own_level in levels.items():
-                undo.callback(logger.setLevel, logger.level)
-                logger.setLevel(own_level)
+            _set_levels(logging.getLevelNamesMapping()[level.upper()], undo, verbose=verbose)
         loggers = [library]
         if as_json:
             warnings_logger = logging.getLogger("py.warnings")
@@ -205,6 +201,14 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False, level: str | None = N
             undo.callback(library.setLevel, logging.NOTSET)
             library.setLevel(logging.INFO)
         yield
+
+
+def _set_levels(level: int, undo: ExitStack, *, verbose: bool) -> None:
+    of_jobs = logging.INFO if verbose else max(level, logging.WARNING)
+    for name, own_level in {None: level, "sqlqueue": level, "sqlqueue.jobs": of_jobs}.items():
+        logger = logging.getLogger(name)
+        undo.callback(logger.setLevel, logger.level)
+        logger.setLevel(own_level)
 
 
 def _has_default_format(handler: logging.Handler) -> bool:

@@ -102,11 +102,14 @@ class Program(click.Group):
             with in_one_line():
                 return super().invoke(ctx)
         except click.ClickException as error:
+            shown = error
             if isinstance(error, Failure) and error.may_lack_variable:
-                error.message += env_file_hint(options)
+                shown = type(error)(error.message + env_file_hint(options))
             if options.get("as_json"):
-                raise _JSONFailure(error) from error
-            raise
+                shown = _JSONFailure(shown)
+            if shown is error:
+                raise
+            raise shown from error
 
 
 class _JSONFailure(click.ClickException):

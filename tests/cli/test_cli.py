@@ -242,9 +242,9 @@ def test_no_database_at_all_is_wrong_usage(shop: Path) -> None:
     ("content", "message"),
     [
         ("[tool", "pyproject.toml cannot be read: "),
-        ("[tool.sqlqueue]\nurl = 1", "pyproject.toml: [tool.sqlqueue] accepts only app and url, and both must be strings"),
-        ("[tool]\nsqlqueue = 1", "pyproject.toml: [tool.sqlqueue] accepts only app and url"),
-        ('[tool.sqlqueue]\nap = "shop:queue"', "pyproject.toml: [tool.sqlqueue] accepts only app and url"),
+        ("[tool.sqlqueue]\nurl = 1", "pyproject.toml: [tool.sqlqueue] accepts only app, url and env_file, and they must be strings"),
+        ("[tool]\nsqlqueue = 1", "pyproject.toml: [tool.sqlqueue] accepts only app, url and env_file"),
+        ('[tool.sqlqueue]\nap = "shop:queue"', "pyproject.toml: [tool.sqlqueue] accepts only app, url and env_file"),
         ('[tool.sqlqueue]\nurl = "env:NOT_SET"', "url in pyproject.toml: the environment variable NOT_SET is not set"),
     ],
 )
@@ -453,7 +453,7 @@ def test_retry_puts_back_what_is_there_and_names_what_is_not(directory: Path, da
     assert done("failed", "retry", str(first), "--url", database.url) == "1 job put back\n"
     result = run("failed", "retry", str(first), str(second), str(second), "999999", "--url", database.url)
     assert (result.exit_code, result.stdout) == (1, "1 job put back\n")
-    assert result.stderr.endswith(f"\nError: there is no failed job {first}, 999999\n")
+    assert result.stderr == f"Error: there is no failed job {first}, 999999\n"
     assert [job.id for job in queue.failed.list()] == [fourth, third]
     assert done("failed", "retry", "--all", "--url", database.url) == "2 jobs put back\n"
     assert done("failed", "retry", "--all", "--url", database.url) == "0 jobs put back\n"

@@ -120,7 +120,9 @@ def test_a_worker_drains_its_queue_and_stops(
     assert code == 0
     assert (tmp_path / "notes").read_text() == "hello\n" * 20
     assert queue.stats() == []
-    assert re.fullmatch(r"\d\d:\d\d:\d\d sqlqueue [\d.]+: \w+ [\d.]+ \(.+\), all queues, 10 at once, worker [^ ;]+", lines[0])
+    assert re.fullmatch(
+        r"\d\d:\d\d:\d\d sqlqueue [\d.]+: \w+ [\d.]+ \(.+\), \d+ registered jobs, all queues, 10 at once, worker [^ ;]+", lines[0]
+    )
     assert sum(" done " in line for line in lines[:-1]) == 20
     (failure,) = [line for line in lines if " failed " in line and " bad" in line]
     assert r"ValueError: escape\x1b" in failure
@@ -285,7 +287,7 @@ def test_an_application_that_sets_up_logging_keeps_its_own(
         push(queue, engine, "note", text="hello")
         code, lines = start("work", "--app", "logged:queue", "--url", database.url, "--stop-when-empty", "-v").wait()
         assert code == 0
-        jobs = [line for line in lines if " note" in line]
+        jobs = [line for line in lines if " note" in line and "registered jobs" not in line]
         assert jobs
         assert all(line.startswith("mine INFO done ") for line in jobs)
 

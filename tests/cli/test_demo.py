@@ -32,7 +32,7 @@ def test_the_demo_keeps_the_promise_and_tells_the_story(monkeypatch: pytest.Monk
     assert re.search(r"default +3 +0 +0 +0 +0 +3 +\d s", story)
     assert re.search(r"retrying 3 send_receipt, attempt 1 of 2 .*: ValueError: the address has no @", story)
     assert re.search(r" 3 +20\S+ \S+Z +default +send_receipt +2 of 2 +exception\n +ValueError: the address has no @", story)
-    assert re.search(r"\$ sqlqueue failed retry --id 3\nwarning: no live worker .*\n1 job put back", story)
+    assert re.search(r"\$ sqlqueue failed retry --id 3\n1 job put back", story)
     assert story.endswith("The one that was rolled back got none.\n")
     assert all(len(line) <= 140 for line in story.splitlines())
 

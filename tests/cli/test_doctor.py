@@ -205,7 +205,9 @@ def test_an_engine_with_few_connections_is_found(queue: Queue, database: Databas
 
 @pytest.mark.databases("sqlite")
 def test_a_file_without_a_log_is_found(queue: Queue, database: Database) -> None:
-    assert re.search(r"run once: sqlite3 /.*\.db 'PRAGMA journal_mode=WAL'", findings(database))
+    result = run("doctor", "--url", database.url)
+    assert re.search(r"^note: .*\n +run once: sqlite3 /.*\.db 'PRAGMA journal_mode=WAL'", result.stdout)
+    assert result.exit_code == 0
 
 
 @pytest.mark.databases("sqlite")

@@ -17,6 +17,7 @@ INSPECTING = re.compile(
     r"|inspect\.(stack|trace)|traceback\.format_stack"
 )
 STORED_NAMES = {("_model/text/failure.py", f"sqlqueue.{name}") for name in ("_jobs.outcomes", "_outcomes")}
+STORED_NAMES.add(("_model/text/public_names.py", "sqlqueue._outcomes"))
 """Failures spell one value of `STORED_MODULES` in a still older way."""
 
 

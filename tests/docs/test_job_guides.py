@@ -5,7 +5,9 @@ The guides to pushes and handlers do what they say.
 from __future__ import annotations
 
 import asyncio
+import json
 import os
+import re
 import shlex
 import sys
 from importlib import import_module
@@ -15,11 +17,13 @@ from unittest.mock import MagicMock, Mock
 from uuid import UUID
 
 import pytest
+from sqlalchemy import make_url
 from sqlalchemy.orm import Session
 
 from sqlqueue.testing import Clock, worker_dies
 from tests.docs.pages import calls_of_sqlqueue, execute, run
 from tests.support.encryption import dump, key
+from tests.support.installing import table_names
 from tests.support.manual import blocks
 from tests.support.nested_pytest import run_pytest
 from tests.support.paths import ROOT
@@ -326,10 +330,82 @@ def test_a_runaway_regex_is_stopped(queue, directory, arguments):
 @pytest.mark.integration
 @pytest.mark.parametrize("rolls_back", [False, True])
 def test_the_tests_of_the_page_about_testing_pass(directory: Path, rolls_back: bool) -> None:
-    *tests, own_conftest, own_test = blocks("docs/guides/testing.md", "python")
+    *tests, own_conftest, own_test = blocks("docs/guides/testing.md", "python")[:-2]
     [conftest] = [code for code in blocks("docs/tutorial.md", "python") if code.startswith("# conftest.py")]
     files = [own_conftest, own_test] if rolls_back else [conftest, *tests]
     for code in files:
         save(code)
     printed = run_pytest(directory, "-p", "asyncio", "-o", "asyncio_default_fixture_loop_scope=function")
     assert f" {len(files) - 1} passed in " in printed, printed
+
+
+@pytest.mark.integration
+@pytest.mark.drivers({"sqlite": ["aiosqlite"], "postgresql": ["asyncpg", "psycopg"], "mysql": ["aiomysql"], "mariadb": ["asyncmy"]})
+def test_the_async_rollback_fixture_leaves_nothing_behind(directory, fresh_database, driver, monkeypatch):
+    conftest, test = blocks("docs/guides/testing.md", "python")[-2:]
+    url = make_url(fresh_database.url)
+    if url.get_backend_name() != "sqlite":
+        conftest = re.sub(r"@event.*# only for SQLite\n.*\n.*\n", "", conftest)
+    for code in (blocks("docs/recipes/fastapi.md", "python")[0], conftest, test, test.replace("test_api", "test_again")):
+        save(code)
+    save("# httpx.py\nfrom httpx2 import ASGITransport, AsyncClient")
+    monkeypatch.setenv("DATABASE_URL", url.set(drivername=f"{url.get_backend_name()}+{driver}").render_as_string(hide_password=False))
+    printed = run_pytest(directory, "-p", "asyncio", "-o", "asyncio_default_fixture_loop_scope=function")
+    assert " 2 passed in " in printed, printed
+    if url.get_backend_name() in ("mysql", "mariadb"):  # which commit a CREATE TABLE
+        assert fresh_database.committed("SELECT id FROM orders") == []
+    else:
+        assert table_names(fresh_database.url) == set()
+
+
+def test_a_failed_job_can_be_debugged_as_the_guide_says(shop, queue, monkeypatch):
+    with queue.begin() as session:
+        shop.place_order(session, "nowhere")
+    queue.drain()
+    Clock(queue).advance(minutes=1)
+    queue.drain()
+    with pytest.raises(ValueError, match="@"):
+        example("developing", "queue.arguments")
+    with queue.begin() as session:
+        session.get_one(shop.Order, 2).email = "ann@example.com"
+    monkeypatch.setenv("SQLQUEUE_APP", "shop:queue")
+    for line in block("developing", "--to-queue", "sh").splitlines():
+        run(*shlex.split(line)[1:])
+    assert receipts(shop) == 1
+
+
+STRUCTLOG_JOB = """\
+# speaking.py
+import structlog
+from shop import queue
+
+@queue.job(name="speak")
+def speak():
+    log = structlog.get_logger("billing").bind(name="Ann")
+    log.info("paid", cents=100, items=[{"id": 1}])
+    try:
+        1 / 0
+    except ZeroDivisionError as error:
+        log.exception("first")
+        log.warning("second", exc_info=True)
+        caught = error
+    log.warning("third", exc_info=caught)
+"""
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("options", [[], ["--isolated"]])
+def test_structlog_s_fields_stay_fields(directory, queue, options):
+    save(block("developing", "structlog.configure"))
+    save(STRUCTLOG_JOB)
+    logs = []
+    for line in block("developing", "log_setup", "sh").splitlines():
+        with queue.begin() as session:
+            queue.push_named(session, "speak", {})
+        arguments = [*shlex.split(line), "-A", "shop", "--import", "speaking", "--stop-when-empty", *options]
+        logs.append(run_python("-m", *arguments, cwd=directory, env=os.environ | {"PYTHONPATH": python_path(ROOT)}).stderr)
+    text = re.sub(r"\x1b\[\d+m", "", logs[0])
+    assert re.search(r"paid .*cents=100 .*job_id=1 job_name=speak", text), text
+    paid, *errors = (line for line in map(json.loads, logs[1].splitlines()) if line["logger"] == "billing")
+    assert paid.items() >= {"message": "paid", "cents": 100, "items": [{"id": 1}], "name": "Ann", "job_name": "speak"}.items()
+    assert [(line["message"], line["error"]) for line in errors] == [(text, "ZeroDivisionError") for text in ("first", "second", "third")]

@@ -95,7 +95,7 @@ def test_lists_and_changes_cover_all_shards_or_the_chosen_ones(queue):
     assert [queue.shard(name).paused() for name in queue.shards] == [["default"], []]
     findings = cli("doctor", 1).output
     assert re.search(r"shard eu\n.*paused.*shard us\n.*no live worker", findings, re.DOTALL)
-    assert findings.endswith(f"total: problems {findings.count('    run')}\n")
+    assert findings.endswith(f"total: problems {findings.count('    run: ')}\n")
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from sqlqueue import Queue, Sensitive
 from sqlqueue.testing import Clock
 from sqlqueue.web import bulk, dashboard, pages, view
 from tests.support.cli import done
-from tests.support.internals import report_cache, tables_of
+from tests.support.internals import register_worker, report_cache, tables_of
 from tests.support.large_tables import fill
 from tests.support.rows import put
 from tests.support.workers import push
@@ -240,6 +240,8 @@ def test_a_cached_chart_does_not_make_the_oldest_job_look_younger(
 def test_the_notes_of_a_retry_cover_all_its_steps(client: TestClient, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
     monkeypatch.setattr(bulk, "time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda seconds: None))
+    with queue.begin() as session:
+        register_worker(session.connection(), tables_of(queue), "worker", ["other"])
     job = queue.job(name="job", unique=True)(lambda: None)
     for name in ("old", "new", "new"):
         queue.cancel(job.options(queue=name).enqueue_now().id)

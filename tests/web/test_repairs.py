@@ -19,6 +19,7 @@ from starlette.testclient import TestClient
 from sqlqueue import Fail, Fixed, JobContext, Sensitive
 from sqlqueue.celery import attach
 from sqlqueue.web import dashboard
+from tests.support.internals import register_worker, tables_of
 from tests.support.steps import failing, send, start, statuses
 
 pytestmark = pytest.mark.any_database
@@ -326,6 +327,8 @@ def test_an_id_or_a_key_is_found_in_a_table_that_takes_too_long(queue, monkeypat
 def test_a_string_without_an_annotation_changes_its_type_only_on_request(queue, ticked, expected):
     def ship(postcode, city: str): ...
 
+    with queue.begin() as session:
+        register_worker(session.connection(), tables_of(queue), "worker", ["other"])
     id = queue.job(name="ship")(ship).enqueue_now("01067", "Dresden").id
     queue.cancel(id)
     client = TestClient(dashboard(queue, authorize=lambda request: "ann"))

@@ -73,7 +73,13 @@ def test_each_queue_without_a_live_worker_is_named_once(queue, observer, retry, 
     assert warnings_of(retry("--all")) == []
 
 
-def test_a_slow_retry_warns_at_its_first_job(queue, fail, caplog, monkeypatch):
+def test_without_any_worker_only_a_typed_queue_is_warned_of(retry, fail):
+    assert warnings_of(retry(fail())) == []
+    assert warnings_of(retry(fail(queue="other"), "--to-queue", "nwe")) == [UNSERVED.format("nwe")]
+
+
+def test_a_slow_retry_warns_at_its_first_job(queue, serve, fail, caplog, monkeypatch):
+    serve("new")
     seen = []
     monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: seen.extend(caplog.messages)))
     queue.failed.retry(id=[fail(), fail()], rate=1)

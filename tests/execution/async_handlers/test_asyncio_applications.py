@@ -353,13 +353,32 @@ def test_a_worker_that_cannot_open_async_sessions_says_so_at_its_start(queue):
 
 
 @on_sqlite
-@pytest.mark.parametrize(("kind", "concurrency", "warns"), [(None, 16, True), (None, 15, False), (AsyncSession, 100, False)])
-async def test_a_worker_warns_if_handlers_could_exhaust_the_pool(shop, caplog, kind, concurrency, warns):
-    @shop.job(kind)
-    async def handle(session): ...
+async def test_a_worker_warns_once_when_handlers_exhaust_the_pool(shop, database, caplog):
+    engine = create_async_engine(shop.engine.url, poolclass=sa.AsyncAdaptedQueuePool, pool_size=1, max_overflow=0, pool_timeout=0.01)
 
-    await shop.work(async_concurrency=concurrency)
-    assert ("pool has 15 connections" in caplog.text) is warns
+    @shop.queue.job(name="handle", max_attempts=1)
+    async def handle():
+        async with engine.connect(), engine.connect():
+            pass
+
+    await shop.push(handle.bind(), handle.bind())
+    await shop.work()
+    await engine.dispose()
+    assert caplog.text.count("Lower async_concurrency, raise pool_size") == 1
+
+
+@on_sqlite
+async def test_a_traceback_begins_in_a_handler_that_takes_an_async_session(shop):
+    @shop.job(AsyncSession, max_attempts=1, timeout=60)
+    async def handle(session):
+        raise ValueError
+
+    await shop.push(handle.bind())
+    await shop.work()
+    traceback = shop.queue.failed.list()[0].traceback
+    assert "sqlalchemy" not in traceback
+    assert "handler_call" not in traceback
+    assert "raise ValueError" in traceback
 
 
 # --- the testing kit

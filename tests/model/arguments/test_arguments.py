@@ -986,7 +986,7 @@ def test_payloads_of_other_programs_are_understood(annotation: Any, payload: Any
             'x.total.amount cannot be restored as Decimal (InvalidOperation): write it as in "12.50"',
         ),
         (Picky, {"name": SECRET}, "x cannot be restored as Picky (ValueError)"),
-        (Customer, {"id": SECRET}, "x cannot be restored as Customer (ValidationError)"),
+        (Customer, {"id": SECRET}, "x cannot be restored as Customer (ValidationError): check id (uuid_parsing), born (missing)"),
         (Customer, SECRET, "x cannot be restored as Customer (ValidationError)"),
     ],
 )

@@ -12,7 +12,7 @@ import pytest
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, Job, Key, OptionError, Queue, Worker
+from sqlqueue import Fixed, Job, Key, OptionError, Queue, RegistrationError, Worker
 from tests.support.internals import backoff_of
 from tests.support.producers import only_job, statements
 from tests.support.rows import jobs_in
@@ -370,3 +370,25 @@ def test_how_a_key_is_held_can_stand_in_the_decorator_and_the_key_at_the_push(qu
         with pytest.raises(OptionError, match="needs a unique key"):
             kept.push(session)
     assert Worker(queue).run_once()
+
+
+@pytest.mark.parametrize(
+    ("option", "remedy"),
+    [
+        ("cron", 'use @queue.job(schedule="0 3 * * *")'),
+        ("retries", "use max_attempts"),
+        ("bind", "annotated with JobContext"),
+        ("rate_limit", "RateLimited"),
+        ("shedule", "did you mean schedule?"),
+        ("max_attempt", "did you mean max_attempts?"),
+    ],
+)
+def test_a_common_slip_in_the_decorator_names_its_remedy(option, remedy):
+    with pytest.raises(OptionError) as refusal:
+        Queue().job(**{option: 1})
+    assert remedy in str(refusal.value)
+
+
+def test_a_name_in_the_place_of_the_function_is_explained():
+    with pytest.raises(RegistrationError, match=r"write @queue.job\(name='send'\)"):
+        Queue().job("send")
