@@ -38,7 +38,7 @@ def test_annotations_can_be_resolved():
         for name, method in methods.items()
         if not re.search("Async|AnySession", str(method.__annotations__))
     }
-    assert hints["get"]["return"] == JobInfo | None
+    assert typing.get_type_hints(Queue.get)["return"] == typing.get_type_hints(Queue.get_async)["return"] == JobInfo | None
     assert hints["relay"]["return"] is Relay
     assert hints["on"]["kinds"] == type[Event]
 

@@ -75,7 +75,9 @@ class Shop:
                 found = connection.execute(sa.select(*getattr(tables_of(self.queue), name).c[*columns.split()]))
                 rows[name] = Counter(without_numbers(re.sub(r"/wait/\d+", "/wait/", str(row))) for row in found)
         # A worker announces its start and its end, and on a busy machine returns prefetched jobs.
-        lines = [record for record in records if not re.search(r"^sqlqueue \d|^stopped \(|\breturned\b", record.getMessage())]
+        lines = [
+            record for record in records if not re.search(r"^sqlqueue \d|^registered jobs|^stopped \(|\breturned\b", record.getMessage())
+        ]
         return rows | {
             "orders": order_ids(self.observer),
             "notes": self.notes,
