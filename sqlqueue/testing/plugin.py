@@ -49,7 +49,11 @@ def ran_inline(sqlqueue_queue: Queue) -> Iterator[InlineRuns]:
 
 @pytest.fixture
 def sqlqueue_clock(sqlqueue_queue: Queue) -> Clock:
-    """Lets time pass for the jobs in the queue's database: `sqlqueue_clock.advance(hours=1)`."""
+    """
+    Lets time pass for the committed jobs in the queue's database: `sqlqueue_clock.advance(hours=1)`.
+
+    In a test that is rolled back, use `Clock(queue, connection)` instead.
+    """
     from . import Clock
 
     return Clock(sqlqueue_queue)

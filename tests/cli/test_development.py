@@ -17,7 +17,7 @@ from tests.support.cli import directory, done, refused, run
 from tests.support.cli_process import environment, program
 from tests.support.extras import hint_for
 from tests.support.hosts import host
-from tests.support.workers import PATIENCE
+from tests.support.workers import PATIENCE, eventually
 
 __all__ = ["directory", "host"]  # fixtures
 
@@ -264,6 +264,22 @@ def test_a_debugger_outlasts_the_timeout(host, name, options):
     with worker.process.stdin as terminal:
         terminal.write(b"continue\n")
     assert worker.await_log(rf"(done|failed) \d+ {name}") == ["done"]
+
+
+@pytest.mark.parametrize("options", ["", "--reload"])
+def test_the_terminal_is_restored_if_the_worker_ends_at_a_breakpoint(host, options):
+    termios = pytest.importorskip("termios")
+    pytest.importorskip("readline")
+    write(host.folder, {"acme.py": QUEUE + STOPPING_JOBS})
+    host.push("plain", {"item": 7})
+    controller, terminal = os.openpty()
+    with open(controller, "rb"), open(terminal, "rb"):
+        before = termios.tcgetattr(terminal)
+        line = f"-m sqlqueue work -A acme --no-timeouts --shutdown-timeout 0.1 {options}"
+        worker = host.python(*line.split(), program=sys.executable, stdin=terminal, stdout=terminal)
+        eventually(lambda: termios.tcgetattr(terminal) != before, "the debugger waits")
+        assert worker.stop() == 1
+        assert termios.tcgetattr(terminal) == before
 
 
 @pytest.mark.parametrize(

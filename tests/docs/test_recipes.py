@@ -109,7 +109,13 @@ def test_a_flask_application_adopts_the_queue(follow, fresh_database, driver):
 
 @pytest.mark.databases("sqlite")  # the page says so
 def test_the_tests_of_the_flask_application_pass(follow: Callable[[str], Recipe]) -> None:
-    assert "1 passed" in follow("flask.md").type("pytest")
+    assert "1 passed" in follow("flask.md").type("pytest test_orders.py")
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_flask_test_that_is_rolled_back_leaves_nothing_behind(follow, fresh_database):
+    assert "1 passed" in follow("flask.md").type("pytest test_rolled_back.py")
+    assert fresh_database.committed("SELECT id FROM orders UNION SELECT id FROM sqlqueue_jobs") == []
 
 
 @pytest.mark.drivers(SYNC_DRIVERS)

@@ -1,0 +1,43 @@
+"""
+Restores the terminal after a worker has ended while a job was waiting at a debugger's prompt.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+__all__ = ["restoring_terminal"]
+
+STDIN = 0
+
+
+@contextmanager
+def restoring_terminal() -> Iterator[None]:
+    """
+    pdb's line editor turns the echo off while it waits, and a thread that is cut short cannot turn it on again.
+    """
+    if sys.platform == "win32" or not os.isatty(STDIN):
+        yield
+        return
+    import termios
+
+    settings = termios.tcgetattr(STDIN)
+    try:
+        yield
+    finally:
+        if "pdb" in sys.modules and not _is_in_background():
+            with suppress(termios.error):  # the terminal has gone
+                termios.tcsetattr(STDIN, termios.TCSANOW, settings)
+
+
+def _is_in_background() -> bool:
+    """
+    The terminal then belongs to the shell, and a change would suspend this process.
+    """
+    try:
+        return os.tcgetpgrp(STDIN) != os.getpgrp()
+    except OSError:  # a supervised worker has a session of its own
+        return False
