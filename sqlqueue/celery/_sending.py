@@ -88,7 +88,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             raise not_json(serializer)
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
         form = {"content_type": content_type, "encoding": encoding}
-        for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
+        for queue in self._queues(getattr(exchange, "name", exchange), routing_key, headers):
             job = self.bind(parse(text, str(serializer)), form, headers, properties, queue, run=current_task())
             if job is not None:
                 self._library.bridge.send(job, patience)
@@ -166,13 +166,13 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             )
         return -1 if first_priority_of(str(broker)) == "lowest" else 1
 
-    def _queues(self, exchange: str, key: str) -> list[str]:
+    def _queues(self, exchange: str, key: str, headers: Mapping[str, Any]) -> list[str]:
         """
         The queues that a broker would route the message to.
         """
         if not exchange:
             return [key]
-        found = bound_queues(self._app, exchange, key)
+        found = bound_queues(self._app, exchange, key, headers=headers)
         if any(isinstance(queue, Broadcast) for queue in found):
             raise NotConfigured(
                 "a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each"

@@ -101,9 +101,11 @@ class Sides:
         """
         exchange = options.get("exchange") or ""
         key = options.get("routing_key") or ""
-        queues = bound_queues(self._app, getattr(exchange, "name", exchange), key, options.get("declare") or ())
+        headers = options.get("headers") or {}
+        declared = options.get("declare") or ()
+        queues = bound_queues(self._app, getattr(exchange, "name", exchange), key, headers=headers, declared=declared)
         staying = [queue for queue in queues if queue.name not in moved]
-        if (staying or not queues) and (name := (options.get("headers") or {}).get("task")):
+        if (staying or not queues) and (name := headers.get("task")):
             self._warn_of_broker(name, options)
         if len(staying) == len(queues):
             return broker.publish(body, **options)

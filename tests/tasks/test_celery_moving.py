@@ -300,6 +300,55 @@ def test_repeated_moves_do_not_use_up_the_delivery_limit(shop):
 
 
 @on("quorum")
+def test_a_delayed_task_moves_by_the_rules_of_rabbitmq(shop, queue):
+    shop.send(countdown=DAY)
+    app = shop.attach()
+    app.conf.broker_url = "memory://"
+    app.amqp.queues.add(shop.declaration(shop.mail, f"{shop.mail}.#"))
+    shop.move("take-over")
+    assert [job.queue for job in queue.find()] == [shop.mail]
+
+
+@on("quorum")
+def test_a_delayed_task_reaches_all_queues_of_a_fanout_exchange(shop, queue):
+    fanout = kombu.Exchange(f"{shop.id}-all", "fanout")
+    queues = [kombu.Queue(f"{shop.unlisted}{key}", fanout, key, queue_arguments=shop.arguments) for key in "ab"]
+    shop.declare(*queues)
+    for countdown in (1, DAY):
+        shop.send(queue=queues[0], countdown=countdown)
+    eventually(lambda: [shop.count(one.name) for one in queues] == [1, 1])
+    app = shop.attach()
+    for one in queues:
+        app.amqp.queues.add(one)
+    shop.move("take-over")
+    assert sorted(job.queue for job in queue.find()) == sorted([one.name for one in queues] * 2)
+
+
+@on("redis")
+def test_a_held_task_moves_by_the_rules_of_redis(shop, queue):
+    shop.send(exchange=shop.id, routing_key=shop.mail)
+    shop.get(shop.mail)
+    app = shop.attach()
+    app.conf.broker_url = None
+    for name, pattern in ((shop.mail, shop.mail), (shop.other, f"{shop.mail}.#")):
+        app.amqp.queues.add(kombu.Queue(name, kombu.Exchange(shop.id, "topic"), pattern))
+    shop.move("take-over", "--held")
+    assert [job.queue for job in queue.find()] == [shop.mail]
+
+
+@on("quorum")
+@pytest.mark.parametrize("pattern", ["{}.#", "*.{}"])
+def test_a_hand_back_reaches_no_other_queue_with_a_matching_pattern(shop, pattern):
+    """A star also matches a bit of the delay."""
+    app = shop.attach()
+    id = app.send_task("add", countdown=DAY).id
+    app.amqp.queues.add(shop.declaration(shop.unlisted, pattern.format(shop.mail)))
+    shop.move("hand-back")
+    assert shop.count(shop.mail) == 1
+    assert ids_of(shop.read(shop.mail, 1)) == [id]
+
+
+@on("quorum")
 @pytest.mark.parametrize("start", ["", "urgent."])
 def test_a_hand_back_reaches_no_other_queue_with_a_matching_key(shop, start):
     app = shop.attach()

@@ -109,7 +109,7 @@ class Redis(Broker):
                 if move.is_whole:
                     move.report.add_left(self._held_key, *NOT_TASKS)
                 continue
-            queues = [queue.name for queue in bound_queues(self._app, exchange, key)]
+            queues = [queue.name for queue in bound_queues(self._app, exchange, key, is_virtual=True)]
             if not move.wants(self._held_key, queues):
                 continue
             if move.held or tag.startswith(OWN_TAG):
