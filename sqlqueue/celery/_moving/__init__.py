@@ -20,11 +20,12 @@ from sqlqueue.errors import NotConfigured, OptionError
 from .broker import Broker, as_broker_error
 from .rabbitmq import RabbitMQ
 from .redis import Redis
+from .sqs import SQS
 
 __all__ = ["NO_BROKER_URL", "open_broker"]
 
 NO_BROKER_URL = "the broker's URL must be one that Celery itself takes, such as redis://… or amqp://…"
-BY_DRIVER: dict[str, type[Broker]] = {"py-amqp": RabbitMQ, "redis": Redis}
+BY_DRIVER: dict[str, type[Broker]] = {"py-amqp": RabbitMQ, "redis": Redis, "sqs": SQS}
 
 
 @contextmanager

@@ -111,7 +111,10 @@ class Broker:
             move.leave_arrivals(queue, self._count(queue) or 1)  # some transports cannot count
         finally:
             for message in unsettled:
-                message.requeue()
+                self._put_back(message, queue)
+
+    def _put_back(self, message: kombu.Message, queue: str) -> None:
+        message.requeue()
 
     def _move(
         self,
