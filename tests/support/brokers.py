@@ -195,13 +195,18 @@ class RabbitMQ(Broker):
         with self.channel() as channel:
             return int(channel.queue_declare(topic, passive=True).message_count)
 
-    def read(self, topic: str) -> list[Received]:
+    def consume(self, topic: str) -> list[Any]:
+        """Removes the waiting messages, and returns them as py-amqp has them."""
         found: list[Any] = []
         count = self.count(topic)
         with self.channel() as channel:
             channel.basic_consume(topic, callback=found.append, no_ack=True)
             while len(found) < count:
                 channel.connection.drain_events(timeout=60)
+        return found
+
+    def read(self, topic: str) -> list[Received]:
+        found = self.consume(topic)
         assert all(one.delivery_mode == 2 for one in found), "a message is not persistent"
         received = [Received.from_headers(bytes(one.body), {**(one.headers or {}), "id": one.message_id}) for one in found]
         for one, content in zip(received, found, strict=True):

@@ -300,6 +300,75 @@ def test_repeated_moves_do_not_use_up_the_delivery_limit(shop):
 
 
 @on("quorum")
+def test_a_copy_of_what_stays_reaches_no_other_queue(shop):
+    shop.send(serializer="pickle", headers={"CC": [shop.other]})
+    shop.attach()
+    shop.move("take-over", shop.mail, code=1)
+    assert (shop.count(shop.mail), shop.count(shop.other)) == (1, 1)
+
+
+@on("quorum")
+def test_a_task_stays_if_its_copy_is_refused(shop):
+    shop.send(serializer="pickle")
+    shop.attach()
+    shop.server.control("set_permissions", "shop", ".*", "^$", ".*")
+    try:
+        assert "refuses copies" in shop.move("take-over", shop.mail, code=1)
+    finally:
+        shop.server.control("set_permissions", "shop", ".*", ".*", ".*")
+    eventually(lambda: shop.count(shop.mail) == 1)
+
+
+def single_consumer_queue(shop, **arguments):
+    return shop.declaration(shop.unlisted, **{"x-single-active-consumer": True}, **arguments)
+
+
+@on("classic", "quorum")
+def test_a_queue_with_a_single_active_consumer_moves(shop, stored_ids):
+    ids = [shop.send(queue=single_consumer_queue(shop)) for _ in range(3)]
+    shop.attach()
+    assert "Would move 3" in shop.move("take-over", shop.unlisted, "--dry-run")
+    assert (stored_ids(), shop.count(shop.unlisted)) == ([], 3)
+    for _ in range(2):
+        shop.move("take-over", shop.unlisted)
+        assert (stored_ids(), shop.count(shop.unlisted)) == (ids, 0)
+
+
+@on("classic", "quorum")
+def test_the_single_active_consumer_counts_as_left(shop, stored_ids):
+    for _ in range(3):
+        shop.send(queue=single_consumer_queue(shop))
+    shop.attach()
+    with shop.server.channel() as worker:
+        worker.basic_qos(0, 1, a_global=False)
+        worker.basic_consume(shop.unlisted, callback=print)
+        eventually(lambda: shop.count(shop.unlisted) == 2)
+        text = shop.move("take-over", shop.unlisted, code=1)
+    assert "consumers, which may hold tasks (1)" in text
+    assert ("could not be read (2)" in text) == (shop.kind == "quorum")
+    eventually(lambda: shop.count(shop.unlisted) + len(stored_ids()) == 3)
+
+
+@on("quorum")
+def test_what_stays_in_a_single_consumers_queue_hides_nothing_and_outlasts_the_delivery_limit(shop, stored_ids):
+    declared = single_consumer_queue(shop, **{"x-delivery-limit": 0})
+    ids = [shop.send(queue=declared, serializer=serializer) for serializer in ("pickle", "json") * 2]
+    shop.attach()
+    for _ in range(3):
+        text = shop.move("take-over", shop.unlisted, code=1)
+        assert ("than JSON (2)" in text, text.count("Left in"), stored_ids()) == (True, 1, ids[1::2])
+    assert [one.headers["id"] for one in shop.server.consume(shop.unlisted)] == ids[::2]
+
+
+@on("quorum")
+def test_a_task_that_arrives_in_a_single_consumers_queue_is_reported(shop):
+    shop.send(queue=single_consumer_queue(shop))
+    shop.attach()
+    with at_each_insert(lambda: shop.send(queue=single_consumer_queue(shop))):
+        assert "arrived during the move (1)" in shop.move("take-over", shop.unlisted, code=1)
+
+
+@on("quorum")
 def test_a_delayed_task_moves_by_the_rules_of_rabbitmq(shop, queue):
     shop.send(countdown=DAY)
     app = shop.attach()
