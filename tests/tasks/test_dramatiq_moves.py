@@ -15,6 +15,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from types import ModuleType
 
+import amqp
 import dramatiq
 import pytest
 import sqlalchemy as sa
@@ -242,6 +243,69 @@ def test_another_namespace_has_to_be_named(move, old, note, stored):
     assert "Dramatiq uses shop" in move("hand-back", code=2)
     move("take-over", query="?namespace=shop")
     assert stored() == [1]
+
+
+QUORUM = {"x-queue-type": "quorum"}
+
+
+@pytest.fixture
+def fill(rabbitmq):
+    """Declares a queue with other arguments than Dramatiq's, and sends to it."""
+
+    def fill(name, arguments, *bodies, **properties):
+        with rabbitmq.channel() as channel:
+            channel.queue_declare(name, durable=True, auto_delete=False, arguments=arguments)
+            for body in bodies:
+                channel.basic_publish_confirm(amqp.Message(body, **properties), "", name)
+
+    return fill
+
+
+@on_rabbitmq
+@pytest.mark.parametrize("ending", ["", ".DQ"])
+@pytest.mark.parametrize("arguments", [QUORUM], ids=["quorum"])
+def test_repeated_moves_do_not_use_up_the_delivery_limit(move, fill, note, name, stored, rabbitmq, arguments, ending):
+    properties = {"delivery_mode": 2, "priority": 3, "message_id": "7", "content_type": "text/plain", "timestamp": 1_700_000_000}
+    headers = {"tenant": "é", "tries": [1, {"large": 2**40}]}
+    bodies = [b"first", note.message(1).encode(), b"second", note.message(2).encode()]
+    fill(name + ending, arguments | {"x-delivery-limit": 0}, *bodies, application_headers=headers, **properties)
+    for _ in range(3):
+        output = move("take-over", code=1)
+        assert ("cannot be decoded (2)" in output, output.count("Left in"), stored()) == (True, 1, [1, 2])
+    left = rabbitmq.consume(name + ending)
+    assert [one.body for one in left] == bodies[::2]
+    for one in left:
+        assert not one.headers.pop("x-delivery-count", 0)
+        assert one.properties == properties | {"application_headers": headers}
+
+
+@on_rabbitmq
+def test_a_copy_of_what_stays_reaches_no_other_queue(move, fill, name, rabbitmq):
+    other = rabbitmq.new_topic()
+    fill(name, QUORUM, b"bad", application_headers={"CC": [other]})
+    move("take-over", code=1)
+    assert (rabbitmq.count(name), rabbitmq.count(other)) == (1, 1)
+
+
+@on_rabbitmq
+@pytest.mark.parametrize("arguments", [QUORUM], ids=["quorum"])
+def test_a_message_stays_if_its_copy_is_refused(move, fill, name, rabbitmq, arguments):
+    fill(name, arguments, b"bad", b"worse")
+    rabbitmq.control("set_permissions", "shop", ".*", "^$", ".*")
+    try:
+        output = move("take-over", code=1)
+    finally:
+        rabbitmq.control("set_permissions", "shop", ".*", ".*", ".*")
+    assert ("refuses copies" in output, "could not be read (1)" in output) == (True, arguments != QUORUM)
+    eventually(lambda: rabbitmq.count(name) == 2)
+
+
+@on_rabbitmq
+def test_a_worker_that_connects_during_the_move_is_reported(move, fill, note, name, before_insert, rabbitmq):
+    fill(name, QUORUM, note.message(1).encode())
+    with rabbitmq.channel() as worker:
+        before_insert.append(lambda: worker.basic_consume(name, callback=print))
+        assert "may hold messages (1)" in move("take-over", code=1)
 
 
 @on_rabbitmq

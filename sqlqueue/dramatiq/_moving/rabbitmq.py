@@ -6,10 +6,11 @@ No queue is declared here. A URL does not tell its `max_priority`, and a wrong o
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import pika
 from dramatiq.brokers.rabbitmq import RabbitmqBroker
@@ -28,11 +29,22 @@ NOT_FOUND = 404
 PRECONDITION_FAILED = 406
 PERSISTENT = 2
 MAX_PRIORITY = 255
+SETTLING_TIME = 1.0
 CONSUMERS = ("connected workers, which may hold messages", "Stop them, then run this again.")
 REFUSED = (
     "tasks that RabbitMQ refuses, as for their size or a full queue",
     "Raise its limit and run this again, or keep a worker on the database until they have run.",
 )
+
+
+class Delivery(NamedTuple):
+    """
+    What Pika returns for a message. All of it is None if there is no message.
+    """
+
+    method: Any
+    properties: Any
+    body: bytes
 
 
 @contextmanager
@@ -64,9 +76,13 @@ class RabbitMQ:
     def __init__(self, application: Application, broker: Any) -> None:
         self._application = application
         self._exists: dict[str, bool] = {}
-        self._publishing: Any = None
+        self._parameters = broker.parameters
         with _reaching():
-            self._connection: Any = pika.BlockingConnection(broker.parameters)
+            self._connect()
+
+    def _connect(self) -> None:
+        self._publishing: Any = None
+        self._connection: Any = pika.BlockingConnection(self._parameters)
 
     def close(self) -> None:
         with suppress(exceptions.AMQPError):
@@ -86,11 +102,8 @@ class RabbitMQ:
     def _publish(self, target: str, body: bytes, priority: int | None) -> None:
         properties = pika.BasicProperties(delivery_mode=PERSISTENT, priority=priority)
         with _reaching():
-            if self._publishing is None or self._publishing.is_closed:
-                self._publishing = self._connection.channel()
-                self._publishing.confirm_delivery()
             try:
-                self._publishing.basic_publish("", target, body, properties, mandatory=True)
+                self._confirmed(target, body, properties)
             except exceptions.UnroutableError:
                 raise _missing(target) from None
             except exceptions.NackError:
@@ -99,6 +112,12 @@ class RabbitMQ:
                 if error.reply_code != PRECONDITION_FAILED:
                     raise
                 raise Unmovable(*REFUSED) from None
+
+    def _confirmed(self, target: str, body: bytes, properties: Any) -> None:
+        if self._publishing is None or self._publishing.is_closed:
+            self._publishing = self._connection.channel()
+            self._publishing.confirm_delivery()
+        self._publishing.basic_publish("", target, body, properties, mandatory=True)
 
     def take_over(self, queues: Sequence[str], report: Report, *, held: bool, dry_run: bool) -> None:
         names = self._application.queues(queues)
@@ -116,35 +135,67 @@ class RabbitMQ:
             )
 
     def _take_queue(self, queue: str, report: Report, *, dry_run: bool) -> None:
-        states = [state for state in map(self._inspect, (queue, dq_name(queue))) if state is not None]
+        states = self._states(queue)
         if not states:
             report.add_note(f"The broker has no queue {queue}.")
         if dry_run:
             report.add_moved(queue, sum(state.message_count for state in states))
         else:
-            channel = self._connection.channel()
-            for state in states:
-                self._take(channel, state.queue, state.message_count, report)
-            states = [channel.queue_declare(state.queue, passive=True).method for state in states]
-            report.add_left(queue, *LATE, sum(state.message_count for state in states))
-            channel.close()  # this returns the messages that were not acknowledged
-        report.add_left(queue, *CONSUMERS, max((state.consumer_count for state in states), default=0))
+            consumers = _consumers(states)
+            left = sum(self._fetch(state.queue, state.message_count, report) for state in states)
+            states = self._states(queue)
+            if _consumers(states) > consumers:  # a quorum queue counts our own reads for a moment
+                time.sleep(SETTLING_TIME)
+                states = self._states(queue)
+            waiting = sum(state.message_count for state in states)
+            report.add_left(queue, *LATE, max(waiting - left, 0))
+        report.add_left(queue, *CONSUMERS, _consumers(states))
         dead = self._inspect(xq_name(queue))
         mention_dead_letters(report, queue, 0 if dead is None else dead.message_count)
 
-    def _take(self, channel: Any, source: str, count: int, report: Report) -> None:
-        for _ in range(count):
-            delivery, _, body = channel.basic_get(source)
-            if delivery is None:
-                return
-            try:
-                store = self._application.prepare_job(body, report)
-                store()
-            except Unmovable as refusal:
-                report.add_left(q_name(source), refusal.what, refusal.advice)
-            else:
-                channel.basic_ack(delivery.delivery_tag)
-                report.add_moved(q_name(source))
+    def _states(self, queue: str) -> list[Any]:
+        return [state for state in map(self._inspect, (queue, dq_name(queue))) if state is not None]
+
+    def _fetch(self, source: str, count: int, report: Report) -> int:
+        staying = []
+        with self._connection.channel() as channel:  # its close returns the messages that were not acknowledged
+            for _ in range(count):
+                message = Delivery(*channel.basic_get(source))
+                if message.method is None:
+                    break
+                if not self._move(channel, source, message, report):
+                    staying.append(message)
+            for message in staying:
+                if "x-delivery-count" in (message.properties.headers or {}):
+                    self._renew(channel, source, message, report)
+        return len(staying)
+
+    def _move(self, channel: Any, source: str, message: Delivery, report: Report) -> bool:
+        try:
+            store = self._application.prepare_job(message.body, report)
+            store()
+        except Unmovable as refusal:
+            report.add_left(q_name(source), refusal.what, refusal.advice)
+            return False
+        channel.basic_ack(message.method.delivery_tag)
+        report.add_moved(q_name(source))
+        return True
+
+    def _renew(self, channel: Any, source: str, message: Delivery, report: Report) -> bool:
+        """
+        Replace a message by a copy. A quorum queue drops it at its delivery limit, which repeated moves would reach.
+        """
+        for name in ("x-delivery-count", "CC"):  # RabbitMQ would send a further copy to each queue in CC
+            (message.properties.headers or {}).pop(name, None)
+        try:
+            self._confirmed(source, message.body, message.properties)
+        except (exceptions.ChannelClosedByBroker, exceptions.NackError, exceptions.UnroutableError):
+            report.add_note(
+                f"RabbitMQ refuses copies of what is left in {source}, so each move counts towards its delivery limit."
+            )
+            return False
+        channel.basic_ack(message.method.delivery_tag)
+        return True
 
     def _inspect(self, name: str) -> Any:
         """
@@ -157,6 +208,10 @@ class RabbitMQ:
             if error.reply_code != NOT_FOUND:
                 raise
             return None
+
+
+def _consumers(states: Sequence[Any]) -> int:
+    return max((int(state.consumer_count) for state in states), default=0)
 
 
 def _missing(queue: str) -> Unmovable:
