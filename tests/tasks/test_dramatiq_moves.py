@@ -246,6 +246,7 @@ def test_another_namespace_has_to_be_named(move, old, note, stored):
 
 
 QUORUM = {"x-queue-type": "quorum"}
+SINGLE = {"x-single-active-consumer": True}
 
 
 @pytest.fixture
@@ -263,7 +264,7 @@ def fill(rabbitmq):
 
 @on_rabbitmq
 @pytest.mark.parametrize("ending", ["", ".DQ"])
-@pytest.mark.parametrize("arguments", [QUORUM], ids=["quorum"])
+@pytest.mark.parametrize("arguments", [QUORUM, QUORUM | SINGLE], ids=["quorum", "single"])
 def test_repeated_moves_do_not_use_up_the_delivery_limit(move, fill, note, name, stored, rabbitmq, arguments, ending):
     properties = {"delivery_mode": 2, "priority": 3, "message_id": "7", "content_type": "text/plain", "timestamp": 1_700_000_000}
     headers = {"tenant": "é", "tries": [1, {"large": 2**40}]}
@@ -288,7 +289,7 @@ def test_a_copy_of_what_stays_reaches_no_other_queue(move, fill, name, rabbitmq)
 
 
 @on_rabbitmq
-@pytest.mark.parametrize("arguments", [QUORUM], ids=["quorum"])
+@pytest.mark.parametrize("arguments", [QUORUM, QUORUM | SINGLE], ids=["quorum", "single"])
 def test_a_message_stays_if_its_copy_is_refused(move, fill, name, rabbitmq, arguments):
     fill(name, arguments, b"bad", b"worse")
     rabbitmq.control("set_permissions", "shop", ".*", "^$", ".*")
@@ -298,6 +299,39 @@ def test_a_message_stays_if_its_copy_is_refused(move, fill, name, rabbitmq, argu
         rabbitmq.control("set_permissions", "shop", ".*", ".*", ".*")
     assert ("refuses copies" in output, "could not be read (1)" in output) == (True, arguments != QUORUM)
     eventually(lambda: rabbitmq.count(name) == 2)
+
+
+@on_rabbitmq
+@pytest.mark.parametrize("arguments", [SINGLE, QUORUM | SINGLE], ids=["classic", "quorum"])
+def test_a_queue_with_a_single_active_consumer_moves(move, fill, note, name, stored, rabbitmq, arguments):
+    fill(name, arguments, note.message(1).encode(), note.message(2).encode())
+    fill(f"{name}.DQ", arguments, note.message(3).encode())
+    assert "Would move 3" in move("take-over", "--dry-run")
+    assert (stored(), rabbitmq.count(name)) == ([], 2)
+    for _ in range(2):
+        move("take-over")
+        assert (stored(), rabbitmq.count(name)) == ([1, 2, 3], 0)
+
+
+@on_rabbitmq
+@pytest.mark.parametrize("arguments", [SINGLE, QUORUM | SINGLE], ids=["classic", "quorum"])
+def test_the_single_active_consumer_counts_as_left(move, fill, note, name, stored, rabbitmq, arguments):
+    fill(name, arguments, *(note.message(number).encode() for number in range(3)))
+    with rabbitmq.channel() as worker:
+        worker.basic_qos(0, 1, a_global=False)
+        worker.basic_consume(name, callback=print)
+        eventually(lambda: rabbitmq.count(name) == 2)
+        output = move("take-over", code=1)
+    assert "may hold messages (1)" in output
+    assert ("could not be read (2)" in output, "arrived" in output) == (arguments != SINGLE, False)
+    eventually(lambda: rabbitmq.count(name) + len(stored()) == 3)
+
+
+@on_rabbitmq
+def test_a_message_that_arrives_in_a_single_consumers_queue_is_reported(move, fill, note, name, before_insert):
+    fill(name, QUORUM | SINGLE, note.message(1).encode())
+    before_insert.append(lambda: fill(name, QUORUM | SINGLE, note.message(2).encode()))
+    assert "during the move (1)" in move("take-over", code=1)
 
 
 @on_rabbitmq

@@ -26,10 +26,17 @@ from .application import BAD_URL, LATE, TIMEOUT, Application, mention_dead_lette
 __all__ = ["RabbitMQ", "connect"]
 
 NOT_FOUND = 404
+RESOURCE_LOCKED = 405
 PRECONDITION_FAILED = 406
 PERSISTENT = 2
 MAX_PRIORITY = 255
 SETTLING_TIME = 1.0
+TURN_TIMEOUT = 2.0
+"""Seconds without a delivery, after which another consumer is taken to be the active one."""
+UNREAD = (
+    "messages that could not be read",
+    "Stop the queue's active consumer, or remove what is left in front of them, then run this again.",
+)
 CONSUMERS = ("connected workers, which may hold messages", "Stop them, then run this again.")
 REFUSED = (
     "tasks that RabbitMQ refuses, as for their size or a full queue",
@@ -142,7 +149,7 @@ class RabbitMQ:
             report.add_moved(queue, sum(state.message_count for state in states))
         else:
             consumers = _consumers(states)
-            left = sum(self._fetch(state.queue, state.message_count, report) for state in states)
+            left = sum(self._take(state.queue, state.message_count, report) for state in states)
             states = self._states(queue)
             if _consumers(states) > consumers:  # a quorum queue counts our own reads for a moment
                 time.sleep(SETTLING_TIME)
@@ -155,6 +162,17 @@ class RabbitMQ:
 
     def _states(self, queue: str) -> list[Any]:
         return [state for state in map(self._inspect, (queue, dq_name(queue))) if state is not None]
+
+    def _take(self, source: str, count: int, report: Report) -> int:
+        """
+        Returns how many messages it has reported as left.
+        """
+        try:
+            return self._fetch(source, count, report)
+        except exceptions.ChannelClosedByBroker as error:
+            if error.reply_code != RESOURCE_LOCKED:  # a quorum queue with a single active consumer refuses `get`
+                raise
+            return self._consume(source, count, report)
 
     def _fetch(self, source: str, count: int, report: Report) -> int:
         staying = []
@@ -169,6 +187,31 @@ class RabbitMQ:
                 if "x-delivery-count" in (message.properties.headers or {}):
                     self._renew(channel, source, message, report)
         return len(staying)
+
+    def _consume(self, source: str, count: int, report: Report) -> int:
+        """
+        Hold one message at a time, because a failed move counts as a delivery of all that it holds.
+        """
+        self.close()  # while it waits for messages, Pika raises the errors of the connection's earlier channels again
+        self._connect()
+        left = 0
+        with self._connection.channel() as channel:
+            channel.basic_qos(prefetch_count=1)
+            deliveries = channel.consume(source, inactivity_timeout=TURN_TIMEOUT)
+            unread = count
+            while unread:
+                message = Delivery(*next(deliveries, (None, None, None)))
+                if message.method is None:
+                    break
+                unread -= 1
+                if not unread:  # before the acknowledgement, which would bring another message
+                    channel.cancel()
+                if not self._move(channel, source, message, report):
+                    left += 1
+                    if not self._renew(channel, source, message, report):
+                        break
+        report.add_left(q_name(source), *UNREAD, unread)
+        return left + unread
 
     def _move(self, channel: Any, source: str, message: Delivery, report: Report) -> bool:
         try:
