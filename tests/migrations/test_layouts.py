@@ -208,6 +208,18 @@ def test_a_template_that_gives_no_working_revision_leaves_the_lines_to_paste(old
     assert lines == LINES
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize("names", ["%%(rev)s", "%%(slug)s"])
+def test_hooks_get_the_finished_file(names):
+    write("hook.py", "import shutil, sys; shutil.copy(sys.argv[1], 'seen')")
+    Path("seen").mkdir()
+    hook = f"hooks = add\nadd.type = exec\nadd.executable = {sys.executable}\nadd.options = hook.py REVISION_SCRIPT_FILENAME"
+    start(settings=f"file_template = {names}\n[post_write_hooks]\n{hook}")
+    replace_in("db/script.py.mako", '${imports or ""}', "")
+    path = written_by(install())
+    assert {file.name: file.read_text() for file in Path("seen").iterdir()} == {path.name: path.read_text()}
+
+
 def test_a_failing_hook_leaves_no_file_and_deletes_no_other():
     start(settings="[post_write_hooks]\nhooks = format\nformat.type = exec\nformat.executable = no-such-formatter")
     paste("", rev_id="12")
