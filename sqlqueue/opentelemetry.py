@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from opentelemetry.context import attach, detach
@@ -19,6 +20,7 @@ from ._model.deliveries.outcomes import Discard, Release
 from ._model.jobs.headers import destination
 from ._model.runs.context import JobContext
 from ._model.runs.middleware import Around
+from ._model.telemetry.push_spans import end_with_push
 from ._model.telemetry.tracing import given_providers
 from ._model.text.failure import shortened
 from ._queue import Queue, parts_of
@@ -44,8 +46,12 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
     def add_trace(name: str) -> dict[str, str]:
         carrier: dict[str, str] = {}
         about = _attributes(name, destination.get(), "push", "send")
-        with tracer.start_as_current_span(f"push {name}", kind=SpanKind.PRODUCER, attributes=about):
-            propagate.inject(carrier)
+        span = tracer.start_span(f"push {name}", kind=SpanKind.PRODUCER, attributes=about)
+        try:
+            with trace.use_span(span):
+                propagate.inject(carrier)
+        finally:
+            end_with_push(partial(_end_push, span))
         return carrier
 
     def run(context: JobContext) -> Iterator[None]:
@@ -68,12 +74,23 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
             except BaseException as error:
                 if not parts_of(queue).registry.find(context.name).signature.sensitive:
                     span.record_exception(shortened(error))
-                kind = type(error)
-                span.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
-                span.set_status(StatusCode.ERROR, kind.__name__)
+                _mark_failed(span, error)
                 raise
 
     parts_of(queue).registry.middleware = (Around(run), *parts_of(queue).registry.middleware)
+    parts_of(queue).pusher.root.has_spans = True
+
+
+def _end_push(span: trace.Span, error: BaseException | None) -> None:
+    if error is not None:
+        _mark_failed(span, error)  # without its message, in which the server may quote the row
+    span.end()
+
+
+def _mark_failed(span: trace.Span, error: BaseException) -> None:
+    kind = type(error)
+    span.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
+    span.set_status(StatusCode.ERROR, kind.__name__)
 
 
 def _attributes(job: str, queue: str, operation: str, kind: str) -> dict[str, Any]:

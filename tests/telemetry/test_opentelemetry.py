@@ -3,6 +3,7 @@ OpenTelemetry's instrumentation sees the application's statements and none of th
 """
 
 import threading
+from contextlib import nullcontext
 
 import pytest
 import sqlalchemy as sa
@@ -12,7 +13,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from sqlalchemy.orm import Session
 
-from sqlqueue import Queue
+from sqlqueue import Queue, chain
 from sqlqueue.events import JobProcessed
 from sqlqueue.opentelemetry import instrument
 from tests.support.internals import hurry_periodic_work, own_database
@@ -109,3 +110,29 @@ def test_a_worker_that_is_cut_short_flushes_but_does_not_wait_for_a_stuck_export
     host.notes("ran")
     assert worker.stop() == 1
     assert host.notes("spans") == ["mail"]
+
+
+PUSHES = {
+    "push": lambda queue, job, session: job.push(session, "s3cret"),
+    "many": lambda queue, job, session: queue.push_many(session, [job.bind("s3cret")] * 2),
+    "chain": lambda queue, job, session: chain(job.bind("s3cret")).push(session),
+    "now": lambda queue, job, session: job.enqueue_now("s3cret"),
+}
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("way", PUSHES)
+@pytest.mark.parametrize("has_tables", [True, False])
+def test_the_span_of_a_push_shows_whether_its_insert_has_failed(queue, engine, spans, way, has_tables):
+    provider = TracerProvider(shutdown_on_exit=False)
+    provider.add_span_processor(SimpleSpanProcessor(spans))
+    with Queue(engine, prefix="sqlqueue_" if has_tables else "missing_") as own, Session(engine) as session:
+        instrument(own, tracer_provider=provider)
+        job = own.job(name="job")(lambda secret: None)
+        with nullcontext() if has_tables else pytest.raises(sa.exc.DBAPIError):
+            PUSHES[way](own, job, session)
+        session.commit()
+    assert {(span.name, span.status.is_ok, "error.type" in span.attributes) for span in spans.get_finished_spans()} == {
+        ("push job", has_tables, not has_tables)
+    }
+    assert not any("s3cret" in span.to_json() for span in spans.get_finished_spans())
