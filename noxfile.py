@@ -15,6 +15,7 @@ What a contributor types, and the same in CI:
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import tempfile
@@ -176,7 +177,7 @@ def lowest_versions() -> list[str]:
     extras = PYPROJECT["project"]["optional-dependencies"]
     names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq", "sentry")
     clients = [client for name in names for client in extras[name]]
-    wanted = PYPROJECT["project"]["dependencies"] + clients
+    wanted = [one for one in PYPROJECT["project"]["dependencies"] if "win32" not in one] + clients
     return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]
 
 
@@ -223,7 +224,7 @@ def release(session: nox.Session) -> None:
     parts += [f"{name}({database})" for name in ("chaos-cases", "memory") for database in DATABASES]
     parts += [f"long-chaos({name})" for name in LONG_CHAOS]
     parts += [f"outages({database})" for database in OUTAGE_DATABASES]
-    parts += ["galera", "citus"]
+    parts += ["galera", "citus", "windows"]
     for part in parts:
         session.notify(part, posargs=[])
 
@@ -342,3 +343,13 @@ def citus(session: nox.Session) -> None:
         session.skip("Citus is not installed")
     run_pytest(session, "-m", "", "tests/database/test_citus.py")
     session.run(*HARNESS, "--database", "citus", "--minutes", "10")
+
+
+@nox.session
+def windows(session: nox.Session) -> None:
+    """Under Wine: the README's commands, the four defining uses on SQLite and PostgreSQL, and what differs on Windows."""
+    skip_without_apt(session)
+    if platform.machine() != "x86_64" or shutil.which("micromamba") is None:
+        session.skip("needs x86-64 and micromamba")
+    session.install("-e", ".[postgresql]")
+    session.run("python", "-m", "tests.support.with_postgresql", ".ci/windows", *session.posargs)

@@ -51,6 +51,7 @@ INTEGRATION_FIXTURES = {"browser", "host", "site"}
 """They start processes."""
 
 NOT_FAST = {"integration", "slow", "compatibility", "chaos", "release_only"}
+KILLING = ("tests/chaos", "tests/processes", "test_poison.py", "test_limits_processes.py")
 TAKES_SHORTCUTS = os.environ.get("SQLQUEUE_TEST_REUSE") != "0"
 
 SERVERS = pytest.StashKey[Servers]()
@@ -131,7 +132,9 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Plain `nox` does not import the modules outside the core."""
+    """Plain `nox` does not import the modules outside the core, and Windows not those that need POSIX signals."""
+    if os.name != "posix" and any(map(collection_path.match, KILLING)):
+        return True
     if config.getoption("markexpr") != "core" or not collection_path.match("test_*.py"):
         return None
     return None if is_in_core(collection_path.relative_to(config.rootpath).as_posix()) else True
@@ -205,6 +208,8 @@ def pytest_itemcollected(item: pytest.Function) -> None:
         item.add_marker(pytest.mark.integration)
     elif is_in_core(item.nodeid) and not marks & NOT_FAST:
         item.add_marker(pytest.mark.core)
+    if os.name != "posix" and "windows" not in marks and marks_of(item) & NOT_FAST:
+        item.add_marker(pytest.mark.skip(reason="the tests of processes and servers need a POSIX system"))
     # A test that is not restricted has a run on the first database, so none drops out of the gate.
     if name and "any_database" in marks and not marks & {"databases", "every_database"} and name != item.config.stash[FIRST]:
         item.add_marker(pytest.mark.release_only)

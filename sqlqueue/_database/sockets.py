@@ -73,7 +73,11 @@ def _tcp_info(connection: Any) -> bytes:
 def shut_down(connection: Any) -> bool:
     """
     From any thread: make the driver raise the error of a lost connection. Returns False if it has no open socket.
+
+    On Windows it does nothing, because a shutdown does not wake the driver's thread there.
     """
+    if sys.platform == "win32":
+        return False
     with suppress(OSError), _duplicate(connection) as own:
         own.shutdown(socket.SHUT_RDWR)
         return True

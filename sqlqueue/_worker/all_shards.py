@@ -38,12 +38,13 @@ class AllShards:
         make: Mapping[str, Callable[..., Supervisor]],
         host: asyncio.Task[None] | None,
         lifespan: LifespanFactory | None,
+        new_loop: Callable[[], asyncio.AbstractEventLoop] | None,
     ) -> None:
         self.reason: str | None = None
         self._settings = settings
         self._main = MainThread(self.stop, self._show_stacks)
         self._results: dict[str, bool | BaseException] = {}
-        self._loop = HandlerLoop(host, lifespan=lifespan, on_death=self._fail)
+        self._loop = HandlerLoop(host, lifespan=lifespan, on_death=self._fail, new_loop=new_loop)
         self._workers = {name: make_worker(loop=self._loop) for name, make_worker in make.items()}
 
     @property

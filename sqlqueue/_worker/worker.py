@@ -22,6 +22,7 @@ from sqlqueue._consumer.consumer import host_name
 from sqlqueue._consumer.deliveries import check_lease, check_queues, check_weights
 from sqlqueue._execution.async_handlers.blocking_calls import BlockingCalls
 from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
+from sqlqueue._execution.async_handlers.windows_loops import check_host_loop, loop_factory
 from sqlqueue._model.deliveries.backoff import seconds
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import check_integer
@@ -354,7 +355,8 @@ class Worker:
         if not (self.stop_when_empty or once):
             patience = math.inf  # nobody would restart the worker of one shard while the others go on
         makers = {name: partial(make, shard) for name, shard in parts.shards.items()}
-        return AllShards(settings_of(self), makers, host, parts.registry.lifespan)
+        new_loop = loop_factory(parts.database, parts.registry)
+        return AllShards(settings_of(self), makers, host, parts.registry.lifespan, new_loop)
 
     @untraced()
     @staying_enabled()
@@ -365,6 +367,8 @@ class Worker:
         outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:
             check_jobs(self)
+            if run.host_loop is not None:
+                check_host_loop(run.host_loop, parts_of(self.queue).database, parts_of(self.queue).registry)
             process = process_of(self)
             with entering(library.serving(process) for library in parts_of(self.queue).registry.libraries):
                 if once:

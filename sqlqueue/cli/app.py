@@ -19,6 +19,7 @@ import click
 
 from sqlqueue._database import missing_file
 from sqlqueue._database.dialects.urls import with_paths_from
+from sqlqueue._model.text import shell
 from sqlqueue._queue import Queue, narrowed, parts_of
 from sqlqueue._worker.process.import_path import add_current_directory
 from sqlqueue.errors import OptionError, SqlQueueError
@@ -221,7 +222,7 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, looku
     if (source := parts_of(queue).database.source) is None:
         raise WrongUsage(
             "no database: name it, as in --url sqlite:///shop.db, "
-            "or let your application set it, as in --app 'shop:create_app()'",
+            f"or let your application set it, as in --app {shell.quote('shop:create_app()')}",
             may_lack_variable=True,
         )
     if not may_create and (file := missing_file(source)) is not None:

@@ -5,7 +5,6 @@ retries the job.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 
 import click
@@ -13,6 +12,7 @@ import click
 from sqlqueue._admin.failed.changed_retries import RetryChanges
 from sqlqueue._admin.failed.rewind_lines import describe_rewind
 from sqlqueue._admin.failed.typed_arguments import TypedText
+from sqlqueue._model.text import shell
 from sqlqueue._queue import Queue, parts_of
 
 from .app import warn
@@ -36,7 +36,7 @@ def read_assignments(assignments: Sequence[str]) -> dict[str, TypedText]:
             raise WrongUsage("--set names an argument twice")
         if not equals:
             text = click.prompt(f"Value of {name}", hide_input=True, err=True)
-        values[name] = TypedText(text, shlex.quote)
+        values[name] = TypedText(text, shell.quote)
     return values
 
 

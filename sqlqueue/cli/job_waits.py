@@ -4,11 +4,10 @@ Why `sqlqueue jobs run` has left a job as it was, and which command ends its wai
 
 from __future__ import annotations
 
-import shlex
-
 from sqlqueue._admin.jobs.display import can_run_now, why_not_run
 from sqlqueue._admin.jobs.step_queries import StepInfo
 from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text import shell
 from sqlqueue._queue import Queue, parts_of
 
 __all__ = ["explain_unchanged"]
@@ -28,5 +27,5 @@ def _how_to_end(wait: StepInfo, shard: str | None) -> str:
     on_shard = "" if shard is None else f" --shard {shard}"
     if wait.kind == Kind.JOIN:
         return f"to list them, use «sqlqueue jobs list --batch {wait.batch}{on_shard}»"
-    command = f"signal {shlex.quote(wait.name)}" if wait.mailbox is None else f"post {shlex.quote(wait.mailbox)}"
+    command = f"signal {shell.quote(wait.name)}" if wait.mailbox is None else f"post {shell.quote(wait.mailbox)}"
     return f"to send it, use «sqlqueue {command} VALUE{on_shard}»"

@@ -4,12 +4,12 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import asdict
 
 import click
 
 from sqlqueue._model.arguments.typed_values import parse_value
+from sqlqueue._model.text import shell
 from sqlqueue._queue import parts_of
 
 from ._types import DURATION
@@ -62,7 +62,7 @@ def post(key: str, value: str | None, expire_after: float) -> None:
 
 
 def _parsed(value: str | None) -> object:
-    return None if value is None else parse_value(value, "VALUE", quote=shlex.quote)
+    return None if value is None else parse_value(value, "VALUE", quote=shell.quote)
 
 
 @click.command()

@@ -6,10 +6,11 @@ from __future__ import annotations
 
 import configparser
 import os
-import shlex
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
+
+from sqlqueue._model.text import shell
 
 from ._project import TEMPLATE
 
@@ -32,7 +33,7 @@ def suggest_options(directory: Path) -> list[str]:
             folders.append(["--dir", str(folder)])
     parents = [parent for parent in directory.parents if os.path.isfile(parent / "alembic.ini")]
     above = [["--dir", os.path.relpath(parent, directory)] for parent in parents]
-    return [shlex.join(options) for options in (settings or above or folders)[:MAX_SUGGESTIONS]]
+    return [shell.join(options) for options in (settings or above or folders)[:MAX_SUGGESTIONS]]
 
 
 def script_locations(ini: Path) -> dict[str, str]:

@@ -4,12 +4,17 @@ The four uses that define sqlqueue, as a user types them. `nox -s wheel` runs th
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.support.workers import PATIENCE, eventually
+
+pytestmark = pytest.mark.windows
 
 SHOP = """
 import os
@@ -51,15 +56,22 @@ class Shell:
         environment |= {"PATH": path, "DATABASE_URL": url, "SQLQUEUE_APP": "shop:queue"}
         self.options = {"cwd": folder, "env": environment, "text": True}
 
+    def _words(self, command):
+        program, *arguments = command.split()
+        return [shutil.which(program, path=self.options["env"]["PATH"]), *arguments]  # Windows would search our own PATH
+
     def run(self, command):
-        return subprocess.check_output(command.split(), timeout=PATIENCE, **self.options)
+        return subprocess.check_output(self._words(command), timeout=PATIENCE, **self.options)
 
     @contextmanager
     def running(self, command):
-        with subprocess.Popen(command.split(), **self.options) as process:
+        with subprocess.Popen(self._words(command), **self.options) as process:
             try:
                 yield
-                process.terminate()
+                if os.name == "posix":
+                    process.terminate()
+                else:  # Windows has no SIGTERM
+                    self.run("sqlqueue restart")
                 assert process.wait(PATIENCE) == 0
             finally:
                 process.kill()
@@ -76,7 +88,8 @@ def test_install_push_work_and_retry(fresh_database, tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)
     (tmp_path / "checkout.py").write_text(CHECKOUT)
     shell.run("alembic init migrations")
-    settings.write_text(re.sub(r"(?m)(?<=^sqlalchemy.url = ).*", fresh_database.url.replace("%", "%%"), settings.read_text()))
+    url = fresh_database.url.replace("%", "%%")
+    settings.write_text(re.sub(r"(?m)(?<=^sqlalchemy.url = ).*", lambda old: url, settings.read_text()))
 
     shell.run("sqlqueue install")
     shell.run("alembic upgrade head")

@@ -5,6 +5,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -208,6 +210,19 @@ def test_a_file_without_a_log_is_found(queue: Queue, database: Database) -> None
     result = run("doctor", "--url", database.url)
     assert re.search(r"^note: .*\n +run once: sqlite3 /.*\.db 'PRAGMA journal_mode=WAL'", result.stdout)
     assert result.exit_code == 0
+
+
+@pytest.mark.windows
+@pytest.mark.parametrize("folder", ["My Projects", "it's (mine) & yours"])
+def test_the_printed_command_works_in_the_shell(tmp_path, monkeypatch, folder):
+    (tmp_path / folder).mkdir()
+    monkeypatch.chdir(tmp_path / folder)
+    run("migrate", "--url", "sqlite:///shop.db")
+    command = re.search("run once: sqlite3 (.*)", run("doctor", "--url", "sqlite:///shop.db").stdout)[1]
+    monkeypatch.chdir(tmp_path)
+    Path("client.py").write_text("import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute(sys.argv[2])")
+    subprocess.run(f'"{sys.executable}" client.py {command}', shell=True, check=True)
+    assert run("doctor", "--url", f"sqlite:///{folder}/shop.db").stdout == "no problems found\n"
 
 
 @pytest.mark.databases("sqlite")

@@ -47,6 +47,11 @@ def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     assert "\nstep readme .ci/readme " in (ROOT / ".ci/run").read_text()
 
 
+def test_the_commands_for_windows_are_those_that_run_under_wine():
+    demo, tests = lines(blocks("README.md", "bat")[0])
+    assert f"run '{demo}'\nrun '{tests}'\n" in (ROOT / ".ci/windows").read_text()
+
+
 @pytest.mark.any_database
 def test_the_example_for_contributors_passes(queue) -> None:
     [code] = blocks("CONTRIBUTING.md", "python")

@@ -153,6 +153,8 @@ def test_the_time_zone_of_the_callers_session_does_not_matter(
 @pytest.fixture
 def far_from_home(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A host in another time zone."""
+    if not hasattr(time, "tzset"):
+        pytest.skip("a process cannot change its time zone on Windows")
     with monkeypatch.context() as patch:
         patch.setenv("TZ", "America/St_Johns")
         time.tzset()

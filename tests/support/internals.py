@@ -119,6 +119,7 @@ from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text import parsing, tracebacks
 from sqlqueue._model.text.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
+from sqlqueue._model.text.shell import quote as quote_for_shell
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_rule
@@ -336,6 +337,7 @@ __all__ = [
     "process_group",
     "quarantine_of",
     "quota",
+    "quote_for_shell",
     "read_pause",
     "register_worker",
     "registry_of",

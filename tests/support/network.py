@@ -14,12 +14,10 @@ After `heal` the held data and closes arrive late, as with real TCP. Nothing is 
 
 from __future__ import annotations
 
-import fcntl
 import re
 import select
 import socket
 import struct
-import termios
 import threading
 import time
 from collections import Counter, deque
@@ -47,6 +45,9 @@ def drop_packets(one, dropping):
 
 def await_confirmation(one):
     """A socket that went dark with unconfirmed data would retransmit it, and the peer would take that for a sign of life."""
+    import fcntl  # not on Windows
+    import termios
+
     deadline = time.monotonic() + 0.25  # the longest delay of an ACK
     while fcntl.ioctl(one, termios.TIOCOUTQ, bytes(4)) != bytes(4) and time.monotonic() < deadline:
         time.sleep(0.002)

@@ -2,7 +2,6 @@
 The released commits, and how to run them. A new release needs only a line in `RELEASES`.
 """
 
-import fcntl
 import json
 import os
 import subprocess
@@ -68,6 +67,8 @@ def releases_since(first):
 
 def build_once(name, folder):
     """The first process that needs a release builds it, and the others wait."""
+    import fcntl  # not on Windows
+
     folder.mkdir(exist_ok=True)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import pwd
 import random
 import re
 import shutil
@@ -88,6 +87,8 @@ def never_wait_long(connection: Connection) -> None:
 @cache  # each test asks anew which databases there are
 def find_program(name: str) -> Path | None:
     """The server program of a database, or None. Only Oracle's mysqld is MySQL: Debian's is MariaDB under another name."""
+    if os.name != "posix":  # there the tests need the URL of a server
+        return None
     if name == "postgresql":
         versions = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=lambda path: float(path.parts[-3]))
         found = shutil.which("postgres")
@@ -171,7 +172,7 @@ class Instance:
 
     name: ClassVar[str]
     stop_signal: ClassVar[signal.Signals] = signal.SIGTERM
-    discard_signal: ClassVar[signal.Signals] = signal.SIGKILL
+    discard_signal: ClassVar[signal.Signals] = getattr(signal, "SIGKILL", signal.SIGTERM)
 
     def __init__(self, program: Path, home: Path, watch: Callable[[int], None], *, cheap_logins: bool = False) -> None:
         self.cheap_logins = cheap_logins
@@ -257,7 +258,7 @@ class Instance:
 class PostgreSQL(Instance):
     name = "postgresql"
     stop_signal = signal.SIGINT  # fast shutdown; SIGTERM would wait for clients
-    discard_signal = signal.SIGQUIT  # at once; SIGKILL would leave shared memory behind
+    discard_signal = getattr(signal, "SIGQUIT", signal.SIGTERM)  # at once; SIGKILL would leave shared memory behind
 
     def maintenance_database(self) -> str:
         return "postgres"
@@ -290,6 +291,8 @@ class PostgreSQL(Instance):
     def popen(self, command: list[str], log: int) -> subprocess.Popen[bytes]:
         if os.geteuid() != 0:
             return super().popen(command, log)
+        import pwd  # not on Windows
+
         account = pwd.getpwnam(self.account())  # PostgreSQL refuses to run as root
         return subprocess.Popen(
             command,
@@ -305,6 +308,8 @@ class PostgreSQL(Instance):
 
     @staticmethod
     def account() -> str:
+        import pwd  # not on Windows
+
         return "postgres" if any(entry.pw_name == "postgres" for entry in pwd.getpwall()) else "nobody"
 
 
@@ -506,7 +511,7 @@ class Servers:
         self.started_by_another = Path(started_by_another) if started_by_another else None
         self.folder = Path(tempfile.mkdtemp(prefix="sqlqueue-tests-", dir=root))
         self.folder.chmod(0o711)  # PostgreSQL may run as somebody else
-        self.guardian = Guardian(self.folder)
+        self.guardian = Guardian(self.folder) if os.name == "posix" else None
         self.pool = ThreadPoolExecutor(len(NAMES))
         self.futures: dict[str, Future[Server]] = {}
         self.own: dict[str, Server] = {}
@@ -560,7 +565,8 @@ class Servers:
     def close(self) -> None:
         list(self.pool.map(Server.close, [*self.running(), *self.own.values()]))
         self.pool.shutdown()
-        self.guardian.dismiss()
+        if self.guardian is not None:
+            self.guardian.dismiss()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def _open(self, name: str) -> Server:

@@ -3,6 +3,7 @@
 """
 
 import asyncio
+import os
 import socket
 import sys
 
@@ -10,7 +11,7 @@ import pytest
 from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from sqlqueue import NotConfigured, Queue, RegistrationError, Worker
+from sqlqueue import NotConfigured, OptionError, Queue, RegistrationError, Worker
 from tests.support.workers import Gate
 
 
@@ -35,7 +36,7 @@ def with_isolated_job(url):
         (lambda url: Queue(), NotConfigured, "has no database"),
         (lambda url: Queue(url, imports=["no_such_module"]), Exception, "no_such_module"),
         (with_async_handler, NotConfigured, "AsyncEngine"),
-        (with_isolated_job, RegistrationError, "global variable"),
+        (with_isolated_job, RegistrationError, "global variable") if os.name == "posix" else (with_isolated_job, OptionError, "POSIX"),
         (lambda url: Queue(create_async_engine("postgresql+asyncpg://", async_creator=lambda: None)), NotConfigured, "cannot copy"),
     ],
     ids=["no database", "import", "no async engine", "isolation", "creator"],

@@ -4,8 +4,6 @@ Advice on failed jobs whose plain retry replays the stored error of a step.
 
 from __future__ import annotations
 
-import shlex
-
 import sqlalchemy as sa
 
 from sqlqueue._database import has_steps, in_groups
@@ -13,6 +11,7 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v4
 from sqlqueue._features.steps.records import FAILED, split_name
 from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text import shell
 
 from .failed_queries import Conditions
 
@@ -40,7 +39,7 @@ def describe_replay(found: dict[int, str], shard: str | None) -> str:
     id = min(found)
     others = f" ({len(found):,} of these jobs have such an error)" if len(found) > 1 else ""
     on_shard = "" if shard is None else f" --shard {shard}"
-    command = f"sqlqueue failed retry --id {id} --from-step {shlex.quote(found[id])}{on_shard}"
+    command = f"sqlqueue failed retry --id {id} --from-step {shell.quote(found[id])}{on_shard}"
     return (
         f"a plain retry of job {id} replays the stored error of its step {found[id]!r}{others}: "
         f"to call that step again, use «{command}» while the job is failed; "

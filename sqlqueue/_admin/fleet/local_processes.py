@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import TypedDict
@@ -34,8 +35,10 @@ def has_ended(process: ProcessIdentity | None) -> bool:
     """
     Returns True only if that is certain.
     """
+    if process is None or sys.platform != "linux":
+        return False
     try:
-        if process is None or process["scope"] != _scope():
+        if process["scope"] != _scope():
             return False
         os.kill(process["pid"], 0)  # a missing file proves nothing: /proc may hide the processes of other users
         stat = _stat(process["pid"])

@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -732,10 +733,11 @@ def test_a_worker_that_is_interrupted(queue: Queue, observer: Engine, hangs: boo
             gate._open.wait(PATIENCE)
 
     def signals() -> None:
+        send = partial(os.kill, os.getpid()) if os.name == "posix" else signal.raise_signal  # there, os.kill ends the process
         gate.await_arrivals()
-        os.kill(os.getpid(), signal.SIGTERM)
+        send(signal.SIGTERM)
         eventually(lambda: worker.status.startswith("stop"), "the first signal")
-        os.kill(os.getpid(), signal.SIGINT)
+        send(signal.SIGINT)
 
     worker = Worker(queue)
     helper = threading.Thread(target=signals)

@@ -10,7 +10,6 @@ import logging
 import logging.config
 import os
 import re
-import resource
 import signal
 import subprocess
 import sys
@@ -106,6 +105,8 @@ def hold_gil() -> None:
 
 @queue.job(name="segfault")
 def segfault() -> None:
+    import resource  # not on Windows
+
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     ctypes.string_at(0)
 

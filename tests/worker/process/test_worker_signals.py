@@ -26,6 +26,9 @@ from tests.support.workers import PATIENCE, eventually, failures, jobs, push, wo
 
 pytestmark = pytest.mark.any_database
 
+if os.name != "posix":
+    pytest.skip("sends POSIX signals", allow_module_level=True)
+
 FIRST = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT]
 
 
