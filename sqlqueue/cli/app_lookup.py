@@ -102,7 +102,7 @@ def _only_queue(module: ModuleType, setting: str) -> Queue:
 
 
 def queues_in(module: ModuleType) -> dict[str, Queue]:
-    return {name: value for name, value in vars(module).items() if _is_queue(value)}
+    return {name: value for name, value in vars(module).copy().items() if _is_queue(value)}
 
 
 def _is_queue(value: object) -> bool:
