@@ -80,6 +80,11 @@ class Program(click.Group):
     The group of all commands. It shows errors of the library and of the database in one line.
     """
 
+    def main(self, *args: Any, **options: Any) -> Any:
+        # On Windows, Click would replace $NAME, ~ and wildcards in all arguments, including keys and JSON.
+        options.setdefault("windows_expand_args", False)
+        return super().main(*args, **options)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         click.Group(commands=getattr(self.commands, "data", self.commands)).format_commands(ctx, formatter)
 

@@ -61,6 +61,18 @@ def test_a_handler_gets_an_async_session_on_psycopg(queue, database, way, kind):
 
 
 @on_postgresql
+@pytest.mark.parametrize("way", ON_PSYCOPG)
+def test_a_drain_chooses_the_loop_as_a_worker_does(queue, database, way):
+    queue.job(name="handle")(lambda: None).enqueue_now()
+    with ON_PSYCOPG[way](database.url) as own:
+
+        @own.job(name="handle")
+        async def handle(session: AsyncSession): ...
+
+        own.drain().assert_all_done()
+
+
+@on_postgresql
 @pytest.mark.parametrize("make", [Queue, lambda url: Queue(create_async_engine(url.replace("psycopg", "asyncpg"), poolclass=sa.NullPool))])
 def test_without_async_psycopg_a_handler_can_start_a_program(queue, database, make):
     with make(database.url) as own:
@@ -214,7 +226,17 @@ def test_child_processes_are_refused(queue, database, tmp_path, option):
         assert worker.returncode == 2
 
 
-@pytest.mark.parametrize("word", ["plain", "", "two words", '{"id": 7}', "C:\\My Projects\\", 'a\\"b', "shop:create()", "a&b", "it's"])
+@on_sqlite
+@pytest.mark.parametrize("text", ["$OS", "%OS%", "*", "~"])
+def test_arguments_are_not_expanded(queue, database, tmp_path, text):
+    command = [sys.executable, "-m", "sqlqueue", "signal", text, "1", "--url", database.url]
+    subprocess.run(command, cwd=tmp_path, env=environment() | {"OS": "Windows_NT"}, check=True)
+    assert [signal.key for signal in queue.untaken_signals()] == [text]
+
+
+@pytest.mark.parametrize(
+    "word", ["plain", "", "two words", '{"id": 7}', "C:\\My Projects\\", 'a\\"b', "shop:create()", "a&b", "it's", "100%", 'a"b&echo x', '"']
+)
 def test_a_quoted_word_reaches_the_program_unchanged(word):
     line = f'"{sys.executable}" -c "import sys; print(ascii(sys.argv[1:]))" {quote_for_shell(word)}'
     assert subprocess.check_output(line, shell=True, text=True).strip() == ascii([word])

@@ -20,7 +20,7 @@ __all__ = ["check_host_loop", "check_loop", "loop_factory"]
 WRONG_LOOP = "on Windows, async psycopg needs a selector event loop, and this is a Proactor loop"
 FOR_APPLICATION = (
     "start your program with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop), "
-    "run the worker with «sqlqueue work», or use the driver asyncpg"
+    "give uvicorn --loop asyncio:SelectorEventLoop, or use the driver asyncpg"
 )
 FOR_WORKER = "give the queue an AsyncEngine, which tells the worker the driver at its start, or use asyncpg"
 

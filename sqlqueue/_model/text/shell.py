@@ -20,14 +20,17 @@ PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\-]+")
 def quote(word: str) -> str:
     """
     Quote one argument. On Windows that takes double quotes, because cmd.exe knows no others.
+
+    cmd.exe replaces `%NAME%` even between those.
     """
     if sys.platform != "win32":
         return shlex.quote(word)
     if PLAIN_ON_WINDOWS.fullmatch(word):
         return word
     # Programs read backslashes as escapes only before a quote, which includes the closing one.
-    escaped = re.sub(r'(\\+)("|\Z)', r"\1\1\2", word).replace('"', r"\"")
-    return f'"{escaped}"'
+    escaped = re.sub(r'(\\+)("|\Z)', r"\1\1\2", word)
+    doubled = escaped.replace('"', '""')  # after a backslash, cmd.exe would take the quote for the closing one
+    return f'"{doubled}"'
 
 
 def join(words: Iterable[str]) -> str:

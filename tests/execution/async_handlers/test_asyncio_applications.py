@@ -364,7 +364,7 @@ async def test_a_worker_warns_once_when_handlers_exhaust_the_pool(shop, database
     await shop.push(handle.bind(), handle.bind())
     await shop.work()
     await engine.dispose()
-    assert caplog.text.count("Lower async_concurrency, raise pool_size") == 1
+    assert caplog.text.count("has timed out waiting for a connection of your engine's pool. Lower async_concurrency") == 1
 
 
 @on_sqlite
