@@ -28,6 +28,7 @@ nav:
   - Tutorial: tutorial.md
   - Guides:
       - guides/pushing.md
+      - guides/sql.md
       - guides/handlers.md
       - guides/retries.md
       - guides/results.md
@@ -92,6 +93,7 @@ nav:
       - reference/tasks.md
       - reference/command-line.md
       - reference/tables.md
+      - reference/sql.md
       - reference/limits.md
       - Edge cases:
           - reference/edge-cases/index.md

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping
+from datetime import datetime
 
 import sqlalchemy as sa
 
@@ -35,6 +36,7 @@ __all__ = [
     "remove_control",
     "requests_to_workers",
     "set_control",
+    "time_of_control",
 ]
 
 PAUSE = "pause:"
@@ -88,6 +90,15 @@ def paused_queues(controls: Mapping[str, str | None]) -> frozenset[str]:
     The queues that are paused according to the result of `list_controls`.
     """
     return frozenset(controls_under(controls, PAUSE))
+
+
+def time_of_control(connection: sa.Connection, tables: Tables, name: str) -> datetime | None:
+    """
+    When a control was last written. None if there is none with this name.
+    """
+    controls = tables.controls.c
+    written: datetime | None = connection.scalar(sa.select(controls.created_at).where(controls.name == name))
+    return written
 
 
 def set_control(connection: sa.Connection, tables: Tables, name: str, value: str | None = None) -> None:

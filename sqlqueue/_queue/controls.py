@@ -5,6 +5,7 @@ The methods of `Queue` that pause and clear queues, cancel jobs and restart work
 from __future__ import annotations
 
 import asyncio
+from datetime import datetime
 
 from .parts import HasParts
 
@@ -81,3 +82,9 @@ class ControlMethods(HasParts):
         Workers embedded in other programs keep running.
         """
         self._parts.admin.controls.restart_workers()
+
+    def last_restart(self) -> datetime | None:
+        """
+        When `restart_workers` or `sqlqueue restart` was last called, by the database's clock. None if never.
+        """
+        return self._parts.admin.controls.last_restart()

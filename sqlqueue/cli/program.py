@@ -36,7 +36,7 @@ COMMANDS = {
     "migrate": ("migrate", "Create, upgrade or repair the tables without Alembic."),
     "pause": ("controls", "Pause queues, so that no worker claims their jobs."),
     "post": ("signals", "Add a value to a mailbox."),
-    "push": ("jobs", "Push one job."),
+    "push": ("push", "Push one job."),
     "reencrypt": (
         "reencrypt",
         "Re-encrypt stored Sensitive arguments with the first key, and report which old keys can be removed.",

@@ -165,6 +165,9 @@ def workers(as_json: bool) -> None:
         for worker in found
     ]
     print_lines(table(("worker", "queues", "version", "up", "heartbeat", "running"), rows) if rows else ["no workers"])
+    if (restart := queue.last_restart()) is not None:
+        age = format_age((moment - restart).total_seconds())
+        click.echo(f"the last restart was asked for at {format_time(restart)}, {age} ago")
 
 
 def _condition(worker: WorkerInfo) -> str:

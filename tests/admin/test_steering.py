@@ -8,6 +8,7 @@ import asyncio
 import re
 import signal
 import subprocess
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -233,3 +234,13 @@ def test_a_cancel_waits_for_a_claim_that_has_locked_the_row(queue, engine):
         finally:
             sa.event.remove(sa.Engine, "rollback", end_claim)
     assert queue.failed.get(id).reason == Reason.CANCELLED
+
+
+def test_the_time_of_the_last_restart_is_kept(queue, database):
+    assert queue.last_restart() is None
+    assert "restart" not in done("workers", "--url", database.url)
+    queue.restart_workers()
+    first = queue.last_restart()
+    assert abs(first - datetime.now(UTC)) < timedelta(minutes=1)
+    eventually(lambda: done("restart", "--url", database.url) and queue.last_restart() > first)
+    assert f"the last restart was asked for at {queue.last_restart():%Y-%m-%d %H:%M:%S}Z" in done("workers", "--url", database.url)

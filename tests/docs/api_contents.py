@@ -89,7 +89,7 @@ PAGES = {
         queue_methods("stats stats_async get get_async lookup lookup_async result result_async job_stats arguments"),
         queue_methods("find search search_async untaken_signals workers pending size wait_empty"),
         "## Controlling jobs and workers",
-        queue_methods("clear pause resume paused cancel cancel_async run_now restart_workers"),
+        queue_methods("clear pause resume paused cancel cancel_async run_now restart_workers last_restart"),
         "## Failed jobs",
         Methods("_admin.failed.failed_jobs.FailedJobs", "queue.failed"),
         "## Finished jobs",

@@ -7,6 +7,7 @@ This page describes version {version} of the tables, with the default prefix `sq
 how to create them. Some columns hold several kinds of values, which [Stored values](../contributing/stored-values.md) lists.
 
 The tables have no foreign keys. Times are in UTC, and JSON is stored as text. On MySQL and MariaDB the tables use InnoDB and `utf8mb4_bin`.
+Your own SQL may [insert jobs](sql.md), but should write nothing else.
 """
 
 # The page's name for each type, by its spellings on PostgreSQL, MySQL and SQLite.

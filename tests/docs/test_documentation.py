@@ -80,7 +80,7 @@ def test_every_link_leads_somewhere() -> None:
 def test_each_section_of_a_guide_begins_with_code_and_is_in_the_index(page):
     index = (ROOT / "docs/index.md").read_text()
     for title, first_line in re.findall(r"^## (.*)\n\n(.*)", (ROOT / page).read_text(), re.MULTILINE):
-        assert first_line in ("```python", "```sh"), title
+        assert first_line in ("```python", "```sh", "```sql", "```js"), title
         assert f"({page.removeprefix('docs/')}#{anchor_of(title)})" in index
 
 

@@ -96,6 +96,8 @@ class Term:
         if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
             return sa.and_(sa.true(), *key)
         texts = [json.dumps(value).removesuffix(".0") for value in self.values]
+        # A push escapes what is not ASCII, but a trigger or a program in another language does not.
+        texts += [json.dumps(value, ensure_ascii=False) for value in self.values if _is_beyond_ascii(value)]
         # `quick` rules out most rows. `whole` keeps a search for 1 from matching 21 and 100.
         whole = [has(text) for text in texts if text.startswith('"')]
         whole += [
@@ -137,6 +139,10 @@ class Term:
             if self.key in (None, key)
             for wanted in self.values
         )
+
+
+def _is_beyond_ascii(value: JSON) -> bool:
+    return isinstance(value, str) and not value.isascii()
 
 
 def _has(payload: sa.ColumnElement[str], text: str) -> sa.ColumnElement[bool]:

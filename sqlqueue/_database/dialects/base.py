@@ -411,6 +411,18 @@ class Database(ABC):
         """
         yield from ()
 
+    def text_literal(self, text: str) -> str:
+        """
+        ASCII text as SQL that means the same under all settings of a session.
+        """
+        return "'" + text.replace("'", "''") + "'"
+
+    def wakeup_sql(self, tables: Tables, queue: str) -> str | None:
+        """
+        A statement that tells idle workers of a new job at the commit, and reads none of the tables.
+        """
+        return None
+
     def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
         """
         The other schemas of this database in which the user can read tables of these names.

@@ -60,8 +60,15 @@ def codec_for(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool = F
     if not is_class:
         return _read_form(annotation, of, by_pydantic)
     if annotation not in known:
+        earlier = set(known)
         known[annotation] = _reference(annotation.__name__, annotation, known, frozenset((dict,)), restores=True)
-        known[annotation] = _read_class(annotation, of, by_pydantic)
+        try:
+            known[annotation] = _read_class(annotation, of, by_pydantic)
+        except UnsupportedAnnotation:
+            # An `Annotated` around the class may still succeed, and must leave no reference without a codec behind.
+            for unfinished in set(known) - earlier:
+                del known[unfinished]
+            raise
     return known[annotation]
 
 
@@ -109,7 +116,9 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
     name = getattr(origin, "_name", None)  # by name, as typing_extensions has classes of its own
     if isinstance(annotation, NewType):
         return of(annotation.__supertype__)
-    if origin is Annotated or name in ("Required", "NotRequired", "ReadOnly", "Final"):
+    if origin is Annotated:
+        return _read_annotated(annotation, of, by_pydantic)
+    if name in ("Required", "NotRequired", "ReadOnly", "Final"):
         return of(parts[0])
     if (origin is Literal or name == "Literal") and {type(part) for part in parts} <= JSON_TYPES:
         kinds = [type(part) for part in parts]  # 1 equals True, so the types are compared too
@@ -125,6 +134,19 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
         key = UNTYPED_KEY_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
         if key.reads == {str}:
             return dict_codec(origin.__name__, key, of(parts[1]))
+    return by_pydantic(annotation)
+
+
+def _read_annotated(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
+    """
+    Use pydantic's marks only for a type that has no codec without them. Other types keep their stored form.
+    """
+    inner, *marks = typing.get_args(annotation)
+    try:
+        return of(inner)
+    except UnsupportedAnnotation:
+        if not any(hasattr(mark, "__get_pydantic_core_schema__") for mark in marks):
+            raise
     return by_pydantic(annotation)
 
 

@@ -41,7 +41,11 @@ def describe_changed(value: Any, restored: Any) -> str:
         while (difference := next((part for part in _parts(value, restored) if part[1] != part[2]), None)) is not None:
             step, value, restored = difference
             path += step
-    advice = SECRET_ADVICE if hasattr(type(value), "get_secret_value") else ""
+    advice = ""
+    if hasattr(type(value), "get_secret_value"):
+        advice = SECRET_ADVICE
+    elif type(value) is type(restored) and value.__eq__(restored) is NotImplemented:
+        advice = f": give the class {type(value).__name__} an __eq__, so that the copy can be compared"
     return f", in the field {path.removeprefix('.')}{advice}" if path else advice
 
 

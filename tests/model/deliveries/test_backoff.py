@@ -183,3 +183,10 @@ def test_logging_that_raises_loses_no_job() -> None:
         assert delay_after(lambda _: -1, 1) > 0
     finally:
         logging.getLogger("sqlqueue").removeFilter(raising)
+
+
+@pytest.mark.parametrize(("options", "warns"), [({"base": 3600}, True), ({"base": 900}, False), ({"base": 3600, "cap": 7200}, False)])
+def test_a_base_above_the_cap_is_warned_of(caplog, options, warns):
+    policy = Exponential(**options, jitter=0)
+    assert ("its cap of 900 s: give it a higher cap" in caplog.text) is warns
+    assert policy(1) == min(options["base"], policy.cap)
