@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from sqlqueue._database import OFFLINE_URLS
-from sqlqueue._database.dialects.urls import url_of
+from sqlqueue._database.dialects.urls import offline_name
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.typed_values import syntax_error
@@ -90,5 +90,5 @@ def _as_sql(queue: Queue, name: str, payload: dict[str, JSON], options: dict[str
         warn("this SQL lacks the headers that your application fills in at each push, such as a trace or a tenant")
     if dialect is None:
         assert parts.database.source is not None
-        dialect = url_of(parts.database.source).get_backend_name()
+        dialect = offline_name(parts.database.source)
     return render_push(job, tables_of(queue), dialect)

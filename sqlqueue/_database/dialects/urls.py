@@ -33,6 +33,7 @@ __all__ = [
     "database_place",
     "has_server",
     "missing_file",
+    "offline_name",
     "read_url",
     "url_of",
     "with_paths_from",
@@ -71,6 +72,13 @@ def database_of(dialect: sa.Dialect | type[sa.Dialect]) -> Database:
 
 def url_of(source: URL | sa.Engine) -> URL:
     return source if isinstance(source, URL) else source.url
+
+
+def offline_name(source: URL | sa.Engine) -> str:
+    """
+    The key of this database in `OFFLINE_URLS`.
+    """
+    return url_of(source).get_backend_name()
 
 
 def has_server(url: URL) -> bool:
