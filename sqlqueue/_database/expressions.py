@@ -1,5 +1,5 @@
 """
-SQL expressions that each database writes in its own way: the clock, and rows out of JSON. `dialects/` renders them.
+SQL expressions that each database writes in its own way, such as the clock. `dialects/` renders them.
 
 There is one clock, the database's, in UTC. It has the same format as bound values.
 """
@@ -27,6 +27,7 @@ __all__ = [
     "JsonRows",
     "after",
     "before",
+    "contains_utf8",
     "in_portions",
     "json_rows",
     "microseconds",
@@ -97,6 +98,18 @@ class before(FunctionElement[datetime]):
 
     def __init__(self, timestamp: sa.ColumnElement[datetime], microseconds: Any) -> None:
         super().__init__(timestamp, sa.type_coerce(microseconds, sa.BigInteger()))
+
+
+class contains_utf8(FunctionElement[bool]):
+    """
+    Whether a column contains a text. The text is bound as bytes, as the database's encoding may lack its characters.
+    """
+
+    name = "sqlqueue_contains_utf8"
+    inherit_cache = True
+
+    def __init__(self, column: sa.ColumnElement[str], text: str) -> None:
+        super().__init__(column, sa.literal(text.encode(errors="surrogatepass"), sa.LargeBinary()))
 
 
 def render_as(function: type[FunctionElement[Any]], template: str, *dialects: str) -> None:

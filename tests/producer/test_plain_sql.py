@@ -249,7 +249,10 @@ def test_a_search_finds_text_that_is_not_escaped(queue, insert):
     job.enqueue_now("Łódź")
     insert(payload='{"city" : "Łódź"}')
     insert(payload='{"city" : "Lodz"}')
+    insert(payload='{"city" : {"größe" : 7}}')
     assert len(queue.search("city=Łódź")) == 2
+    assert len(queue.search("größe=7")) == 1
+    assert list(queue.finished.list(arguments={"\ud800": 1})) == []
 
 
 SPELLED = {

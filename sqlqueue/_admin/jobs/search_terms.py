@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
 import sqlalchemy as sa
 
+from sqlqueue._database.expressions import contains_utf8
 from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import MESSAGE, Serializer, from_json
@@ -92,12 +93,10 @@ class Term:
 
     def _in_payload(self, payload: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
         has = partial(_has, payload)
-        key = [] if self.key is None else [has(json.dumps(self.key))]
+        key = [] if self.key is None else [sa.or_(has(json.dumps(self.key)), *_unescaped(payload, [self.key]))]
         if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
             return sa.and_(sa.true(), *key)
         texts = [json.dumps(value).removesuffix(".0") for value in self.values]
-        # A push escapes what is not ASCII, but a trigger or a program in another language does not.
-        texts += [json.dumps(value, ensure_ascii=False) for value in self.values if _is_beyond_ascii(value)]
         # `quick` rules out most rows. `whole` keeps a search for 1 from matching 21 and 100.
         whole = [has(text) for text in texts if text.startswith('"')]
         whole += [
@@ -107,6 +106,8 @@ class Term:
         ]
         shortest = min((text[-UUID_ENDING:] if UUID.fullmatch(text[1:-1]) else text for text in texts), key=len)
         quick = [has(shortest)] if all(shortest in text for text in texts) else []
+        if unescaped := _unescaped(payload, self.values):
+            return sa.and_(*key, sa.or_(*whole, *unescaped))
         return sa.and_(*quick, *key, sa.or_(*whole))
 
     def identifies(self, row: sa.RowMapping, task_ids: Collection[str | None]) -> list[str]:
@@ -141,8 +142,12 @@ class Term:
         )
 
 
-def _is_beyond_ascii(value: JSON) -> bool:
-    return isinstance(value, str) and not value.isascii()
+def _unescaped(payload: sa.ColumnElement[str], values: Iterable[JSON]) -> list[sa.ColumnElement[bool]]:
+    """
+    Conditions for strings that are not ASCII. A push escapes them, but a trigger or another language does not.
+    """
+    strings = [value for value in values if isinstance(value, str) and not value.isascii()]
+    return [contains_utf8(payload, json.dumps(string, ensure_ascii=False)) for string in strings]
 
 
 def _has(payload: sa.ColumnElement[str], text: str) -> sa.ColumnElement[bool]:

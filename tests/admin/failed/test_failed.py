@@ -172,6 +172,7 @@ def test_the_encoding_of_the_database_and_of_the_application_does_not_matter(
         (failed,) = queue.failed.list()
         assert "boom" in (failed.error_message or "")
         assert "raises_any_character" in (failed.traceback or "")
+        assert len(queue.search("city=漢字")) == 0
         if encoding == "UTF8":
             assert failed.error_message == "boom \U0001f4a5 \u20ac 漢字"
     finally:
