@@ -23,7 +23,7 @@ GUIDE = "docs/guides/sql.md"
 PRINTED, ON_POSTGRESQL, ON_MYSQL, ON_SQLITE = blocks(GUIDE, "sql")
 TRIGGERS = {"postgresql": ON_POSTGRESQL, "mysql": ON_MYSQL, "mariadb": ON_MYSQL, "sqlite": ON_SQLITE}
 TITLES = {"postgresql": "PostgreSQL", "mysql": "MySQL, MariaDB", "mariadb": "MySQL, MariaDB", "sqlite": "SQLite"}
-TRUE = {"postgresql": "true", "mysql": "1 = 1", "mariadb": "1 = 1", "sqlite": "json('true')"}
+TRUE = {"postgresql": "true", "mysql": "1 = 1", "mariadb": "1 = 1", "sqlite": "json(iif(1, 'true', 'false'))"}
 
 
 @pytest.fixture
@@ -79,3 +79,19 @@ def test_the_clock_and_the_booleans_of_the_reference_are_right(queue: Queue, dat
     assert job.state == "delayed"
     Clock(queue).advance(seconds=90)
     queue.drain().assert_all_done()
+
+
+@pytest.mark.databases("postgresql")
+def test_the_trigger_does_not_depend_on_the_search_path_of_the_writer(served, fresh_database):
+    order = "INSERT INTO public.orders (email, receipts) VALUES ('ann@example.com', 0);"
+    type_into_client(fresh_database, f"{ON_POSTGRESQL}\nSET search_path = ''; {order}")
+    assert served.drain().counts == {"done": 1}
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_the_digest_of_an_order_key_is_the_one_that_python_stores(queue: Queue, engine, database):
+    page = (ROOT / "docs/reference/sql.md").read_text("utf-8")
+    expression = re.search(rf"^- {TITLES[database.name]}: `(.*)`$", page, re.MULTILINE)[1]
+    queue.job(name="job", ordered_by="Zoë Lee")(lambda: None).enqueue_now()
+    with engine.connect() as connection:
+        assert connection.exec_driver_sql(f"SELECT COUNT(*) FROM sqlqueue_jobs WHERE ordered_by = {expression}").scalar() == 1

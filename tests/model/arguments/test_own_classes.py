@@ -115,7 +115,7 @@ class Mixed:
 
 @pytest.mark.parametrize("annotation", [Money, Annotated[Money, Sensitive], list[Money], Mixed])
 def test_the_error_for_a_bare_class_shows_the_marks(annotation):
-    with pytest.raises(RegistrationError, match=r"Annotated\[Money, PlainValidator\(…\), PlainSerializer\(…\)\]"):
+    with pytest.raises(RegistrationError, match=r"Annotated\[Money, PlainValidator\(...\), PlainSerializer\(...\)\]"):
         define(Queue(), annotation)
 
 
