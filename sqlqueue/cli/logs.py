@@ -19,6 +19,7 @@ from sqlqueue._model.text.tracebacks import format_error
 from sqlqueue.logs import JobFilter, JSONFormatter
 
 from .output import printable
+from .repeated_tracebacks import BriefHandler
 
 __all__ = ["has_log_handlers", "log_to_stderr", "print_json", "use_json"]
 
@@ -171,7 +172,7 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False, level: str | None = N
         return format_console() and not any(map(_prints, others))
 
     fallback = logging.StreamHandler()
-    own = logging.StreamHandler()
+    own = BriefHandler()
     fallback.formatter = formatter
     own.formatter = formatter
     own.addFilter(is_unprinted)

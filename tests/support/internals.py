@@ -57,8 +57,8 @@ from sqlqueue._database import (
     sockets,
 )
 from sqlqueue._database import Database as ServerKind
+from sqlqueue._database.connections import engines, forks, quota, silence, transactions, watching
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import forks, quota, silence, transactions, watching
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -160,6 +160,7 @@ from sqlqueue._worker.upkeep import maintenance, steering
 from sqlqueue._worker.upkeep.periodic import Periodic, Task
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
 from sqlqueue._worker.worker import check_jobs, request_stop, settings_of
+from sqlqueue.cli.logs import log_to_stderr
 from sqlqueue.middleware import _asking as asking
 from sqlqueue.middleware.rate_limit import RateOfEachWorker
 from sqlqueue.migrations import _locking as migration_locking
@@ -285,6 +286,7 @@ __all__ = [
     "delay_after",
     "encode_untyped",
     "end_waits_now",
+    "engines",
     "failed_jobs",
     "failing",
     "fairness",
@@ -316,6 +318,7 @@ __all__ = [
     "listeners_of",
     "lock_delivery",
     "log_relay",
+    "log_to_stderr",
     "maintenance",
     "mark_all",
     "memory_in_use",
