@@ -120,7 +120,7 @@ def test_the_drain_of_a_shape_ends_when_its_outcomes_are_written(queue, database
     found = sections.Medians()
     measure_drain(found, Contestant("ours"), database.url, name, 30)
     assert ["is down" in job.last_error for job in queue.find()] == [True] * 30 * (name == "retrying")
-    assert len(queue.failed.list()) == 30 * (name == "failing")
+    assert len(queue.failed.list()) == 30 * name.startswith("failing")
     if name == "plain":
         measure_first_push(found, Contestant("ours"), database.url)
         assert "modules of the queue" in found.as_markdown()
