@@ -9,15 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from datetime import datetime, timedelta
 from typing import Any
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
 from sqlqueue._database import after, database_of, in_groups, microseconds, now
-from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.connections.fresh_reads import misses_commits, read_fresh
 from sqlqueue._database.dialects.turnstile import Turnstile, turnstile_for
+from sqlqueue._database.expressions import now_read
 from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.insert import read_old_job
@@ -32,6 +33,7 @@ __all__ = [
     "KeyOwner",
     "KeyPolicy",
     "find_owner",
+    "is_overdue",
     "is_unheld",
     "kept",
     "own_keys",
@@ -84,6 +86,14 @@ class KeyPolicy:
         The value of the column `owner`.
         """
         return UNTIL_STARTED if self.until_started else None
+
+    def expiry(self, pushed_at: datetime | None) -> datetime | None:
+        """
+        The value of the column `expires_at`.
+        """
+        if pushed_at is None or self.kept_for is None:
+            return None
+        return pushed_at + timedelta(microseconds=self.kept_for)
 
     def values(self) -> dict[str, Any]:
         """
@@ -232,9 +242,20 @@ def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[s
     A push calls it after the INSERT of the jobs. If that fails and the caller commits all the same, the keys count as
     free.
     """
-    for keeps, group in groupby(owners, lambda owner: owner[2].kept_for is not None):
-        rows = [{"taken": key, "id": id, **policy.values()} for key, id, policy in group]
-        _own_key(tables, keeps).execute(connection, rows)
+    if len(owners) == 1:
+        ((key, id, policy),) = owners
+        _own_key(tables, policy.kept_for is not None).execute(connection, {"taken": key, "id": id, **policy.values()})
+        return
+    are_kept = any(policy.kept_for is not None for _, _, policy in owners)
+    pushed_at = connection.scalar(sa.select(now_read())) if are_kept else None
+    rows = [
+        {"key": key, "job_id": id, "owner": policy.mark, "expires_at": policy.expiry(pushed_at)}
+        for key, id, policy in owners
+    ]
+    # The rows exist and are locked. An upsert is the one statement with which every database changes many rows.
+    database = database_of(connection.dialect)
+    for group in in_groups(rows):
+        database.insert_missing(connection, tables.keys, group, update=("job_id", "owner", "expires_at"))
 
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
@@ -267,13 +288,9 @@ def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str
     """
     Like `taken_among`, but also sees commits that are newer than the caller's snapshot. Locks and writes no key.
     """
-    if keys and _misses_commits(connection):
+    if keys and misses_commits(connection):
         return read_fresh(connection, lambda other: taken_among(other, tables, keys)) or set()
     return taken_among(connection, tables, keys)
-
-
-def _misses_commits(connection: sa.Connection) -> bool:
-    return has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)
 
 
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
@@ -352,15 +369,18 @@ def _is_still_overdue(connection: sa.Connection, tables: Tables, key: str, job_i
     The lock on the key keeps replacements out. The job is not locked, which would take the UPDATE privilege. A claim
     that is still uncommitted does no harm, because a worker checks the deadline again before it starts a job.
     """
-    if not _misses_commits(connection):
+    if not misses_commits(connection):
         return True
     jobs = tables.jobs.c
     # The second connection finds no row for a job that the caller has pushed itself.
-    live = sa.select(jobs.id).where(jobs.id == job_id, jobs.unique_key == key, ~_is_overdue(tables))
+    live = sa.select(jobs.id).where(jobs.id == job_id, jobs.unique_key == key, ~is_overdue(tables))
     return bool(read_fresh(connection, lambda other: other.scalar(live) is None))
 
 
-def _is_overdue(tables: Tables) -> sa.ColumnElement[bool]:
+def is_overdue(tables: Tables) -> sa.ColumnElement[bool]:
+    """
+    Whether a job has missed its deadline before it started. It then loses its key.
+    """
     deadline = tables.jobs.c.deadline
     return sa.and_(deadline.is_not(None), deadline <= now(), is_unstarted(tables.jobs))
 
@@ -372,7 +392,7 @@ def _look(tables: Tables) -> Query:
     is_owner = (jobs.id == keys.job_id) & (jobs.unique_key == keys.key)
     # NULL if the job is gone. Not a join, for which PostgreSQL reads all jobs if it last counted none.
     waiting = sa.select(is_unstarted(tables.jobs)).where(is_owner).scalar_subquery()
-    overdue = sa.select(_is_overdue(tables)).where(is_owner).scalar_subquery()
+    overdue = sa.select(is_overdue(tables)).where(is_owner).scalar_subquery()
     return (
         sa.select(keys.job_id, keys.owner, waiting.label("waiting"), overdue.label("overdue"), kept(tables))
         .where(keys.key == sa.bindparam("taken"))

@@ -1,0 +1,125 @@
+"""
+Many unique jobs in one `push_many`: a first import, and one that is repeated.
+"""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import sqlalchemy as sa
+
+from sqlqueue import Pushed, batch
+from sqlqueue.testing import Clock
+from tests.support.callers import complete_everything, each_level, take_a_snapshot
+from tests.support.internals import tables_of
+from tests.support.producers import job_ids, make_orders, statements
+
+pytestmark = pytest.mark.integration
+
+SIZE = 10
+
+
+@pytest.fixture
+def job(engine, queue):
+    make_orders(engine)
+    return queue.job(name="job")(lambda number: None)
+
+
+def keyed(job, numbers=range(SIZE), **options):
+    return [job.options(unique=str(number), **options).bind(number) for number in numbers]
+
+
+def push_all(engine, queue, jobs):
+    with engine.begin() as connection:
+        return queue.push_many(connection, jobs)
+
+
+def numbers_in(queue):
+    """The arguments of the queued jobs, in the order of their ids."""
+    jobs = tables_of(queue).jobs
+    with queue.begin() as session:
+        return [json.loads(payload)["number"] for payload in session.scalars(sa.select(jobs.c.payload).order_by(jobs.c.id))]
+
+
+@pytest.mark.databases("postgresql", "sqlite")
+@pytest.mark.parametrize("options", [{}, {"unique_for": 60}, {"unique_until": "started"}])
+def test_a_thousand_new_keys_take_a_few_statements(engine, queue, job, options):
+    with statements(engine) as sent:
+        assert push_all(engine, queue, keyed(job, range(1000), **options)) == 1000
+    assert len(sent) <= 30
+    assert numbers_in(queue) == list(range(1000))  # although the keys sort as text
+    ids = job_ids(engine, queue)
+    for number in (0, 499, 500, 999):
+        assert job.options(unique=str(number)).enqueue_now(-1) == Pushed(ids[number], created=False)
+
+
+@pytest.mark.parametrize("unique", [str, lambda number: True], ids=["given", "from the arguments"])
+def test_a_thousand_duplicates_take_a_few_statements(engine, queue, job, unique):
+    jobs = [job.options(unique=unique(number)).bind(number) for number in range(1000)]
+    push_all(engine, queue, jobs)
+    with statements(engine) as sent:
+        assert push_all(engine, queue, jobs) == 0
+    assert len(sent) <= 30
+
+
+def test_ids_follow_the_order_of_new_jobs_between_duplicates_and_jobs_without_keys(engine, queue, job):
+    push_all(engine, queue, keyed(job, range(0, 30, 3)))
+    jobs = [job.bind(number) if number % 3 == 1 else keyed(job, [number])[0] for number in reversed(range(30))]
+    assert push_all(engine, queue, [*jobs, *keyed(job, [2])]) == 20
+    assert numbers_in(queue) == [*range(0, 30, 3), *(number for number in reversed(range(30)) if number % 3)]
+
+
+def test_each_key_keeps_its_own_policy(engine, queue, job):
+    jobs = [*keyed(job, range(3)), *keyed(job, range(3, 6), unique_for=60), *keyed(job, range(6, SIZE), unique_for=600)]
+    push_all(engine, queue, jobs)
+    for seconds, free in ((0, 3), (61, 6), (540, SIZE)):
+        queue.drain().assert_all_done()
+        Clock(queue).advance(seconds=seconds)
+        assert push_all(engine, queue, keyed(job)) == free
+
+
+def test_jobs_that_have_ended_since_the_callers_snapshot_are_no_duplicates(engine, queue, job):
+    for callers in each_level(engine, queue)("READ COMMITTED", "REPEATABLE READ"):
+        push_all(engine, queue, keyed(job))
+        caller = callers.new()
+        take_a_snapshot(caller)
+        complete_everything(queue)
+        assert queue.push_many(caller, keyed(job)) == SIZE
+        caller.commit()
+        assert numbers_in(queue) == list(range(SIZE))
+
+
+def test_a_job_that_the_caller_has_deleted_is_no_duplicate(engine, queue, job):
+    for callers in each_level(engine, queue)():
+        push_all(engine, queue, keyed(job))
+        caller = callers.new()
+        assert queue.delete(caller, queue.find()[0].id)
+        assert queue.push_many(caller, keyed(job)) == 1
+
+
+def test_overdue_jobs_lose_their_keys(engine, queue, job):
+    push_all(engine, queue, keyed(job, deadline=datetime.now(UTC) + timedelta(seconds=60)))
+    Clock(queue).advance(seconds=61)
+    assert push_all(engine, queue, keyed(job)) == SIZE
+
+
+def test_replacements_still_replace(engine, queue, job):
+    push_all(engine, queue, keyed(job))
+    push_all(engine, queue, [job.options(unique=str(number), on_conflict="replace").bind(-number) for number in range(SIZE)])
+    assert numbers_in(queue) == [-number for number in range(SIZE)]
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_jobs_that_free_their_keys_at_the_start_wait_for_the_commit_of_their_duplicates(engine, queue, job):
+    jobs = keyed(job, unique_until="started")
+    push_all(engine, queue, jobs)
+    with engine.begin() as connection:
+        assert queue.push_many(connection, jobs) == 0
+        assert queue.claim(limit=SIZE) == []
+
+
+def test_a_batch_does_not_count_its_duplicates(engine, queue, job):
+    push_all(engine, queue, keyed(job))
+    with engine.begin() as connection:
+        id = batch(keyed(job, range(SIZE + 2))).push(connection).id
+    assert queue.batches.get(id).total == 2
