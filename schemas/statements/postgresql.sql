@@ -465,7 +465,7 @@ ON CONFLICT DO NOTHING;
 
 SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting
 FROM sqlqueue_turns
-WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]))
+WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]))
 ORDER BY sqlqueue_turns.key
 FOR UPDATE;
 
@@ -498,7 +498,7 @@ SELECT sqlqueue_turns.key,
             )
     ) AS holder_is_parked
 FROM sqlqueue_turns
-WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]));
+WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]));
 
 UPDATE sqlqueue_jobs
 SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) THEN sqlqueue_jobs.attempts
@@ -555,7 +555,7 @@ SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting,
             )
     ) AS holder_is_parked
 FROM sqlqueue_turns
-WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]))
+WHERE sqlqueue_turns.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]))
 ORDER BY sqlqueue_turns.key
 FOR UPDATE;
 
@@ -612,7 +612,7 @@ ON CONFLICT DO NOTHING;
 SELECT sqlqueue_keys.key, sqlqueue_keys.count AS size, sqlqueue_keys.owner, sqlqueue_keys.job_id,
     statement_timestamp() AS now
 FROM sqlqueue_keys
-WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]))
+WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]))
 ORDER BY sqlqueue_keys.key
 FOR UPDATE;
 
@@ -625,7 +625,7 @@ SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, sqlqueue_keys.owner,
             AND sqlqueue_jobs.reserved_until IS NOT NULL
     ) AS lease_runs
 FROM sqlqueue_keys
-WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]))
+WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_2) AS VARCHAR(190)[]))
 ORDER BY sqlqueue_keys.key
 FOR UPDATE;
 
@@ -690,7 +690,7 @@ LIMIT :count::INTEGER;
 
 DELETE
 FROM sqlqueue_keys
-WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]));
+WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]));
 
 -- as in «Limit»: INSERT INTO sqlqueue_keys (key, job_id, owner, expires_at) SELECT listed.key, ...
 
@@ -750,7 +750,9 @@ COMMIT;
 
 DELETE
 FROM sqlqueue_controls
-WHERE sqlqueue_controls.name = ANY (CAST((SELECT CAST(:ids::VARCHAR AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]));
+WHERE sqlqueue_controls.name = ANY (
+    CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[])
+);
 
 -- as in «Order key»: SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting, CASE ...
 
