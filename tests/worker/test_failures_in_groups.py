@@ -6,7 +6,7 @@ import pytest
 
 from sqlqueue import Exponential, Fail
 from tests.support.stepped import SERVICES, SteppedWorker
-from tests.support.workers import expire, push, work_off
+from tests.support.workers import expire, jobs, push, work_off
 
 pytestmark = pytest.mark.integration
 
@@ -32,6 +32,14 @@ def test_failures_that_wait_for_their_group_run_again_if_the_worker_dies(queue, 
     assert (len(runs), len(queue.failed.list())) == (15, 10)
 
 
-def test_the_jitter_has_steps_so_that_retries_share_their_statements():
-    delays = {Exponential(base=100)(1) for _ in range(5000)}
-    assert (len(delays), min(delays), max(delays)) == (21, 75, 125)
+def test_retries_with_equal_errors_share_their_statements(queue, observer):
+    @queue.job(name="job", backoff=Exponential(base=100))
+    def job():
+        raise ConnectionError("the service is down")
+
+    push(queue, "job", 300)
+    with SteppedWorker(queue, concurrency=300) as worker:
+        worker.run_until(lambda: worker.counts["retrying"] == 300)
+    due_times = {row["available_at"] for row in jobs(observer, queue)}  # each statement reads the clock once
+    assert 1 < len(due_times) <= 21
+    assert 40 < (max(due_times) - min(due_times)).total_seconds() < 60
