@@ -257,3 +257,12 @@ def test_gauges_follow_their_multiprocess_mode(host: Host, options: str) -> None
     assert levels_after("apart") == [[[0, 5], [5], [5], [0], [5]]] * 2
     assert levels_after("apart", level=7, die=True) == [[[5, 7], [12], [7], [5], [7]], [[5], [5], [5], [5], [5]]]
     assert levels_after("here", level=2) == [[[2, 7], [9], [7], [2], [2]], [[2], [2], [2], [2], [2]]]
+
+
+@pytest.mark.parametrize("options", ["", "--isolated"])
+def test_a_worker_prints_a_repeated_traceback_once(host: Host, options: str) -> None:
+    for _ in range(2):
+        host.push("divide", max_attempts=1)
+    worker = work(host, f"--stop-when-empty {options}", "queue.job(name='divide')(lambda: 1 / 0)")
+    assert worker.wait() == 0
+    assert (worker.log.count("Traceback"), worker.log.count("(same traceback as job 1)")) == (1, 1)

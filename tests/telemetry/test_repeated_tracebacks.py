@@ -23,6 +23,8 @@ def fail(how: str, text: str = "down"):
         raise ConnectionError(text)
     if how == "there":
         raise ConnectionError(text)
+    if how == "syntax":
+        compile(text, "template", "eval")
     error = TimeoutError("down") if how == "class" else ConnectionError("down")
     if how == "note":
         error.add_note(text)
@@ -72,6 +74,7 @@ def test_a_repeated_traceback_is_printed_once_a_minute_and_stored_each_time(run,
     [
         (("here",), ("there",)),
         (("plain",), ("class",)),
+        (("syntax", "a = 1"), ("syntax", "b = 1")),
         (("cause", "refused"), ("cause", "reset")),
         (("note", "refused"), ("note", "reset")),
         (("here", "down\nrefused"), ("here", "down\nreset")),

@@ -615,11 +615,16 @@ class Database(ABC):
         """
         connection.execute(sa.insert(table), rows)
 
-    def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
+    def insert_new_keys(
+        self, connection: sa.Connection, table: sa.Table, keys: Sequence[str], *, locks_others: bool
+    ) -> set[str]:
         """
         A shortcut of `insert_if_absent` for many rows with nothing but a key.
 
         Returns the keys that it has inserted. A database without such a shortcut inserts nothing.
+
+        Args:
+            locks_others: also lock the rows of the keys that are there, in the same order.
         """
         return set()
 

@@ -134,18 +134,21 @@ def reserve_keys(
     exclusive: Container[str] = (),
     *,
     one_by_one: bool = False,
+    locks_taken: bool = False,
 ) -> set[str]:
     """
-    `find_owner` for many keys, in sorted order, so that two such transactions cannot deadlock. Returns those that were
-    free.
+    `find_owner` for many keys, in sorted order to avoid deadlocks. Returns those that were free.
 
     Args:
         one_by_one: do not insert the new keys first, which would take them before existing ones that sort earlier.
+        locks_taken: lock the existing keys along with the new ones. Otherwise PostgreSQL does not lock them, and one
+            that is freed meanwhile is taken out of order, which can deadlock.
     """
     free: set[str] = set()
     if not one_by_one:
+        database = database_of(connection.dialect)
         for group in in_groups(sorted(keys)):
-            free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
+            free |= database.insert_new_keys(connection, tables.keys, group, locks_others=locks_taken)
     with turnstile_for(connection, tables.keys) as turnstile:
         for key in sorted(set(keys) - free):
             if not _take_key(connection, tables, key, turnstile, exclusive=key in exclusive).alive:

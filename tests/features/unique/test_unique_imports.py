@@ -3,6 +3,7 @@ Many unique jobs in one `push_many`: a first import, and one that is repeated.
 """
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -11,12 +12,14 @@ import sqlalchemy as sa
 from sqlqueue import Pushed, batch
 from sqlqueue.testing import Clock
 from tests.support.callers import complete_everything, each_level, take_a_snapshot
-from tests.support.internals import tables_of
+from tests.support.internals import sweep_keys, tables_of
 from tests.support.producers import job_ids, make_orders, statements
+from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration
 
 SIZE = 10
+WAITING_SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 
 
 @pytest.fixture
@@ -123,3 +126,38 @@ def test_a_batch_does_not_count_its_duplicates(engine, queue, job):
     with engine.begin() as connection:
         id = batch(keyed(job, range(SIZE + 2))).push(connection).id
     assert queue.batches.get(id).total == 2
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("options", [{}, {"on_conflict": "replace"}])
+def test_two_imports_do_not_deadlock_when_a_key_goes_during_the_first(engine, observer, queue, job, options):
+    """The first import finds key 0 and writes key 1. If key 0 could go now, the second would write it, and wait for key 1."""
+    push_all(engine, queue, keyed(job, [0], unique_for=60))
+    complete_everything(queue)
+    Clock(queue).advance(seconds=61)
+    jobs = keyed(job, [0, 1], **options)
+    second = []
+
+    def is_second_waiting():
+        with observer.connect() as connection:
+            return connection.exec_driver_sql(WAITING_SESSIONS).scalar()
+
+    def after_the_keys(connection, cursor, statement, *rest):
+        if statement.startswith("INSERT INTO sqlqueue_keys") and not second:
+            sweep_keys(queue)
+            second.append(threads.submit(push_all, engine, queue, jobs))
+            eventually(is_second_waiting)
+
+    with ThreadPoolExecutor() as threads, engine.begin() as first:
+        sa.event.listen(first, "after_cursor_execute", after_the_keys)
+        assert queue.push_many(first, jobs) == 2
+    assert second[0].result() == 0
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("options", [{}, {"unique_until": "started"}])
+def test_imports_of_duplicates_do_not_wait_for_each_other(engine, queue, job, options):
+    for callers in each_level(engine, queue)("READ COMMITTED"):
+        jobs = keyed(job, range(2), **options)
+        push_all(engine, queue, jobs)
+        assert [queue.push_many(callers.new(), jobs) for _ in range(2)] == [0, 0]
