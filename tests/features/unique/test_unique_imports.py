@@ -129,7 +129,7 @@ def test_a_batch_does_not_count_its_duplicates(engine, queue, job):
 
 
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize("options", [{}, {"on_conflict": "replace"}])
+@pytest.mark.parametrize("options", [{}, {"on_conflict": "replace"}, {"unique_until": "started"}])
 def test_two_imports_do_not_deadlock_when_a_key_goes_during_the_first(engine, observer, queue, job, options):
     """The first import finds key 0 and writes key 1. If key 0 could go now, the second would write it, and wait for key 1."""
     push_all(engine, queue, keyed(job, [0], unique_for=60))
@@ -155,9 +155,8 @@ def test_two_imports_do_not_deadlock_when_a_key_goes_during_the_first(engine, ob
 
 
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize("options", [{}, {"unique_until": "started"}])
-def test_imports_of_duplicates_do_not_wait_for_each_other(engine, queue, job, options):
+def test_imports_of_duplicates_do_not_wait_for_each_other(engine, queue, job):
     for callers in each_level(engine, queue)("READ COMMITTED"):
-        jobs = keyed(job, range(2), **options)
+        jobs = keyed(job, range(2))
         push_all(engine, queue, jobs)
         assert [queue.push_many(callers.new(), jobs) for _ in range(2)] == [0, 0]
