@@ -103,7 +103,7 @@ def write(queue, session, job, ids):
     assert queue.batches.get(growing).total == 2
     receiver = queue.find(name="receive")[0].id
     queue.cancel(receiver, children=True), queue.failed.retry(id=receiver, from_step="first")
-    queue.failed.forget(all=True), queue.clear("default"), queue.restart_workers()
+    queue.failed.forget(all=True), queue.clear("default"), queue.restart_workers(), queue.last_restart()
 
 
 CALLS = dict(zip(ROWS, [push, push_unique, replace, push_batches, delete, store_schedules, signal, read_results, read, write], strict=True))
