@@ -126,10 +126,12 @@ def test_sigusr1_shows_where_each_running_job_is(host, options):
     ],
 )
 def test_sigusr1_keeps_the_use_that_the_application_has_for_it(host, use, words):
-    (host.folder / "own_use.py").write_text(f"import faulthandler, signal\n{use}\n")
-    worker = host.work("--import own_use")
-    worker.await_workers()
-    worker.process.send_signal(signal.SIGUSR1)
+    # A job sends the signal to its own thread. One from outside may reach a thread that is just starting, of which
+    # faulthandler prints nothing.
+    job = "queue.job(name='signal')(lambda: signal.raise_signal(signal.SIGUSR1))"
+    (host.folder / "own_use.py").write_text(f"import faulthandler, signal, sqlqueue\nqueue = sqlqueue.Queue()\n{use}\n{job}\n")
+    host.push("signal")
+    worker = host.work("--app own_use:queue")
     worker.await_log(words)
     assert worker.stop() == 0
     assert "no job is running" not in worker.log
