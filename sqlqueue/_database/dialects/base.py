@@ -616,7 +616,7 @@ class Database(ABC):
         connection.execute(sa.insert(table), rows)
 
     def insert_new_keys(
-        self, connection: sa.Connection, table: sa.Table, keys: Sequence[str], *, locks_others: bool
+        self, connection: sa.Connection, table: sa.Table, keys: Sequence[str], *, locks_taken: bool
     ) -> set[str]:
         """
         A shortcut of `insert_if_absent` for many rows with nothing but a key.
@@ -624,7 +624,7 @@ class Database(ABC):
         Returns the keys that it has inserted. A database without such a shortcut inserts nothing.
 
         Args:
-            locks_others: also lock the rows of the keys that are there, in the same order.
+            locks_taken: also lock the rows of the keys that are there, in the same order.
         """
         return set()
 

@@ -148,7 +148,7 @@ def reserve_keys(
     if not one_by_one:
         database = database_of(connection.dialect)
         for group in in_groups(sorted(keys)):
-            free |= database.insert_new_keys(connection, tables.keys, group, locks_others=locks_taken)
+            free |= database.insert_new_keys(connection, tables.keys, group, locks_taken=locks_taken)
     with turnstile_for(connection, tables.keys) as turnstile:
         for key in sorted(set(keys) - free):
             if not _take_key(connection, tables, key, turnstile, exclusive=key in exclusive).alive:

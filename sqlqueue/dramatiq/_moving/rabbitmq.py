@@ -31,6 +31,7 @@ PRECONDITION_FAILED = 406
 PERSISTENT = 2
 MAX_PRIORITY = 255
 SETTLING_TIME = 1.0
+"""Seconds that a quorum queue gets to stop counting our own reads as a consumer."""
 TURN_TIMEOUT = 2.0
 """Seconds without a delivery, after which another consumer is taken to be the active one."""
 UNREAD = (

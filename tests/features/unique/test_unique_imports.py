@@ -160,3 +160,11 @@ def test_imports_of_duplicates_do_not_wait_for_each_other(engine, queue, job):
         jobs = keyed(job, range(2))
         push_all(engine, queue, jobs)
         assert [queue.push_many(callers.new(), jobs) for _ in range(2)] == [0, 0]
+
+
+@pytest.mark.databases("postgresql")
+def test_a_single_key_to_lock_is_shared_as_in_a_single_push(engine, queue, job):
+    for callers in each_level(engine, queue)("READ COMMITTED"):
+        jobs = [*keyed(job, [0]), *keyed(job, [1], unique_until="started")]
+        push_all(engine, queue, jobs)
+        assert [queue.push_many(callers.new(), jobs) for _ in range(2)] == [0, 0]
