@@ -14,7 +14,7 @@ from functools import partial
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.waiting.locked_keys import LockedKeys
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
-from sqlqueue._features.waiting.throttles.pacer import Pacer
+from sqlqueue._features.waiting.throttles.timers import TimerSet
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.grace import Grace, no_grace
 from sqlqueue._model.jobs.registry import Registry
@@ -50,20 +50,20 @@ class Consumer:
         self.locked = locked
         watch = SnapshotWatch()
         self.watch = watch
-        pacer = Pacer(registry, clock)
-        self.pacer = pacer
+        timer_set = TimerSet(registry, clock)
+        self.timer_set = timer_set
         transition = partial(
             Transition, tables=database.tables, registry=registry, locked=locked, watch=watch, grace=grace
         )
-        repairs = Repairs(database, finder, locked, watch, pacer, grace)
+        repairs = Repairs(database, finder, locked, watch, timer_set, grace)
         self.repairs = repairs
         self.writer = OutcomeWriter(database, registry, transition, listeners, clock, finder, locked, repairs)
-        self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer, pacer)
+        self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer, timer_set)
 
 
 def host_name() -> str:
     """
-    Host and process, for people who look at rows. Ownership rests on tokens, never on this name.
+    Host and process, for people who look at rows. Ownership is_stuck on tokens, never on this name.
     """
     host = re.sub(r"[^A-Za-z0-9_.-]", "-", socket.gethostname())[:120]
     return f"{host}:{os.getpid()}"

@@ -21,7 +21,7 @@ from sqlqueue._database.schema import FAR
 from sqlqueue._driver.claim import undo_lease
 from sqlqueue._features.waiting.admission import Flushed
 from sqlqueue._features.waiting.locked_keys import LockedKeys
-from sqlqueue._features.waiting.throttles.pacer import Pacer
+from sqlqueue._features.waiting.throttles.timers import TimerSet
 from sqlqueue._lifecycle.transition import FollowUp, Transition
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.logs import log
@@ -63,7 +63,7 @@ class JobSource:
     _locked: LockedKeys
     _repairs: Repairs
     _writer: OutcomeWriter
-    _pacer: Pacer
+    _timer_set: TimerSet
 
     def __post_init__(self) -> None:
         self._tables = self._database.tables
@@ -96,10 +96,10 @@ class JobSource:
         """
         Claim in one transaction. Returns None if nothing is due, or if the caller no longer wants jobs.
         """
-        own_rates = self._pacer.for_claim
+        own_rates = self._timer_set.for_claim
         began = None
         if own_rates:
-            self._pacer.for_claim = set()
+            self._timer_set.for_claim = set()
             began = self._clock()
         if (plan := self._finder.plan(request, must_search=bool(own_rates))) is None:
             return None
@@ -107,7 +107,7 @@ class JobSource:
 
         def take(connection: sa.Connection) -> tuple[Search, FollowUp, Flushed | None]:
             room = request.limit + request.prefetch
-            woken = self._repairs.ring_in_claim(connection, own_rates, room) if own_rates else None
+            woken = self._repairs.tick_in_claim(connection, own_rates, room) if own_rates else None
             transition = self._transition(connection)
             claim = Claim(transition, request, self._clock)
             claims.append(claim)

@@ -22,7 +22,7 @@ from sqlqueue._features.waiting.gate import Key
 from sqlqueue._features.waiting.gates import GATES, stalled_keys
 from sqlqueue._features.waiting.locked_keys import BATCH, LockedKeys
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
-from sqlqueue._features.waiting.throttles.pacer import MAX_PER_ROUND, Pacer
+from sqlqueue._features.waiting.throttles.timers import MAX_PER_TICK, TimerSet
 from sqlqueue._features.workflows.counts import unfolded_batches
 from sqlqueue._lifecycle.batches import fold_batch
 from sqlqueue._lifecycle.transition import FollowUp
@@ -44,7 +44,7 @@ class Repairs:
     _finder: Finder
     _locked: LockedKeys
     _watch: SnapshotWatch
-    _pacer: Pacer
+    _timer_set: TimerSet
     _grace: Grace
 
     def follow_up(self, work: FollowUp) -> bool:
@@ -53,14 +53,14 @@ class Repairs:
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
-        if work.alarms:
-            self._pacer.note_refusals([alarm.throttle for alarm in work.alarms])
-            self._pacer.update(work.alarms, ())
+        if work.timers:
+            self._timer_set.note_refusals([timer.throttle for timer in work.timers])
+            self._timer_set.update(work.timers, ())
         has_changed = work.has_woken
         batches = work.batches
         if work.keys:
             with _logging_errors():
-                for keys in in_groups(sorted(work.keys), MAX_PER_ROUND):
+                for keys in in_groups(sorted(work.keys), MAX_PER_TICK):
                     hand_on = partial(self._hand_on, keys, is_repair=work.is_repair)
                     has_changed |= self.note_woken(self._locked.write(hand_on))
         while batches:
@@ -74,18 +74,18 @@ class Repairs:
             self._finder.invalidate()
         return has_changed
 
-    def ring(self, keys: Collection[str]) -> bool:
+    def tick(self, keys: Collection[str]) -> bool:
         """
-        Wake the next waiters of the throttles whose alarms have rung. Returns whether there were any.
+        Wake the next waiters of the throttles whose timers have fired. Returns whether there were any.
         """
-        began = self._pacer.clock()
-        return self.note_woken(self._locked.write(lambda connection: self._round(connection, keys).flush()), began)
+        began = self._timer_set.clock()
+        return self.note_woken(self._locked.write(lambda connection: self._tick(connection, keys).flush()), began)
 
-    def ring_in_claim(self, connection: sa.Connection, keys: Collection[str], room: int) -> Flushed:
+    def tick_in_claim(self, connection: sa.Connection, keys: Collection[str], free_slots: int) -> Flushed:
         """
-        `ring` for this worker's own rates, in the transaction of a claim. Call `note_woken` after its commit.
+        `tick` for per-worker rates, in the transaction of a claim. Call `note_woken` after its commit.
         """
-        flushed = self._round(connection, keys, room).flush(notifies=False)
+        flushed = self._tick(connection, keys, free_slots).flush(notifies=False)
         self._finder.note_unparked(flushed.unparked)
         return flushed
 
@@ -94,10 +94,10 @@ class Repairs:
         Learn from a committed transaction. Returns whether it has woken jobs.
 
         Args:
-            began: when it began, if it was the round of an alarm.
+            began: when it began, if it was a timer's tick.
         """
-        if flushed.alarms or flushed.ended_alarms:
-            self._pacer.update(flushed.alarms, flushed.ended_alarms, began=began)
+        if flushed.timers or flushed.ended_timers:
+            self._timer_set.update(flushed.timers, flushed.ended_timers, began=began)
         if flushed.unparked:
             self._finder.note_unparked(flushed.unparked)
             self._finder.invalidate()
@@ -147,13 +147,15 @@ class Repairs:
         admission.recheck(keys)
         return admission.flush(is_repair=is_repair)
 
-    def _round(self, connection: sa.Connection, keys: Collection[str], room: int = 0) -> Admission:
+    def _tick(self, connection: sa.Connection, keys: Collection[str], free_slots: int = 0) -> Admission:
         admission = self._admission(connection)
-        admission.ring(keys, room=room)
+        admission.tick(keys, free_slots)
         return admission
 
     def _admission(self, connection: sa.Connection) -> Admission:
-        return Admission(connection, self._database.tables, self._locked, self._watch, self._pacer, grace=self._grace)
+        return Admission(
+            connection, self._database.tables, self._locked, self._watch, self._timer_set, grace=self._grace
+        )
 
     def _fold(self, id: int, connection: sa.Connection) -> int | None:
         if (BATCH, id) in self._locked.keys:
@@ -167,7 +169,7 @@ class Repairs:
         """
         tables = self._database.tables
         *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
-        found = stalled_keys(connection, tables, self._watch, self._pacer, gates_in_use, grace=self._grace)
+        found = stalled_keys(connection, tables, self._watch, self._timer_set, gates_in_use, grace=self._grace)
         if has_changes:
             found = found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()}
         return found

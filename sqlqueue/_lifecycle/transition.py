@@ -24,7 +24,7 @@ from sqlqueue._features.waiting.admission import Admission
 from sqlqueue._features.waiting.gate import Key, gated
 from sqlqueue._features.waiting.locked_keys import LockedKeys
 from sqlqueue._features.waiting.snapshots import SnapshotWatch
-from sqlqueue._features.waiting.throttles.pacer import Alarm
+from sqlqueue._features.waiting.throttles.timers import Timer
 from sqlqueue._features.workflows.chains import read_chains
 from sqlqueue._features.workflows.counts import count_endings
 from sqlqueue._model.deliveries.delivery import Delivery
@@ -59,7 +59,7 @@ class FollowUp:
     is_repair: bool = False
     unparked: Sequence[sa.Row[Any]] = ()
     """The `queue`, `priority` and `due_at` of each unparked job."""
-    alarms: Collection[Alarm] = ()
+    timers: Collection[Timer] = ()
     """For the throttles that have parked jobs."""
 
 
@@ -170,8 +170,8 @@ class Transition:
             self._batches.add(delivery.batch)
 
     def finish(self) -> FollowUp:
-        woken, keys, alarms, _ = self.admission.flush()
-        return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken, alarms=alarms)
+        woken, keys, timers, _ = self.admission.flush()
+        return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken, timers=timers)
 
     def _record_failures(self, failed: Sequence[Ending], keys: FreedKeys) -> None:
         errors = {}

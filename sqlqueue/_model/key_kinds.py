@@ -24,15 +24,15 @@ __all__ = [
     "KeyKind",
     "arguments_prefix",
     "digest",
+    "info_key",
     "is_limit",
     "key_of_list",
     "list_of",
-    "pace_key",
     "replaced_job_in",
     "shared_key",
     "split_key",
     "split_suffix",
-    "throttle_of_pace",
+    "throttle_of_info",
 ]
 
 
@@ -48,8 +48,8 @@ class KeyKind(StrEnum):
     OVERLAP = "overlap"
     RATE = "rate"
     BREAKER = "exceptions"
-    RATE_PACE = "pace"
-    BREAKER_PACE = "pause"
+    RATE_INFO = "pace"
+    BREAKER_INFO = "pause"
     WAITING_LIST = "behind"
     REVOKED = "revoked"
     CHECK = "check"
@@ -70,9 +70,9 @@ ARGUMENTS = "arguments:"
 LIMIT_PREFIXES = (KeyKind.LIMIT.prefix, KeyKind.OVERLAP.prefix)
 REPLACED_LIST = f"{KeyKind.WAITING_LIST}:job:"
 """Followed by the id of a replaced job, this is the name of the list in which its replacements wait."""
-# The kind of a pace is no longer than that of its throttle, so that every key fits.
-PACE_KINDS: dict[str, str] = {KeyKind.RATE: KeyKind.RATE_PACE, KeyKind.BREAKER: KeyKind.BREAKER_PACE}
-THROTTLE_LISTS = tuple(f"{KeyKind.WAITING_LIST}:{kind}:" for kind in PACE_KINDS)
+# The kind of a `ListInfo` row is no longer than that of its throttle, so that every key fits.
+INFO_KINDS: dict[str, str] = {KeyKind.RATE: KeyKind.RATE_INFO, KeyKind.BREAKER: KeyKind.BREAKER_INFO}
+THROTTLE_LISTS = tuple(f"{KeyKind.WAITING_LIST}:{kind}:" for kind in INFO_KINDS)
 
 # What follows the key of a limit or the name of a waiting list. A slot has a slash and its number.
 LOCK = "/lock"
@@ -170,17 +170,17 @@ def key_of_list(awaited: object) -> str | None:
     return None
 
 
-def pace_key(key: str) -> str:
+def info_key(key: str) -> str:
     """
-    The key of a throttle's pace.
-    """
-    kind, _, name = key.partition(":")
-    return f"{PACE_KINDS[kind]}:{name}"
-
-
-def throttle_of_pace(key: str) -> str:
-    """
-    The inverse of `pace_key`.
+    The key of the row that describes a throttle's waiting list.
     """
     kind, _, name = key.partition(":")
-    return f"{KeyKind.RATE if kind == KeyKind.RATE_PACE else KeyKind.BREAKER}:{name}"
+    return f"{INFO_KINDS[kind]}:{name}"
+
+
+def throttle_of_info(key: str) -> str:
+    """
+    The inverse of `info_key`.
+    """
+    kind, _, name = key.partition(":")
+    return f"{KeyKind.RATE if kind == KeyKind.RATE_INFO else KeyKind.BREAKER}:{name}"

@@ -15,8 +15,8 @@ from sqlqueue._admin.controls import Controls
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._execution.limit_keys import declared_throttles
-from sqlqueue._features.waiting.throttles.pacer import Viewpoint
-from sqlqueue._features.waiting.throttles.precedence import QueueOrder
+from sqlqueue._features.waiting.throttles.timers import WorkerView
+from sqlqueue._features.waiting.throttles.wake_order import QueueOrder
 from sqlqueue._model.deliveries.outcomes import Outcome, Status
 from sqlqueue._model.health_thresholds import HEARTBEAT_SECONDS, LONGEST_OUTAGE
 from sqlqueue._model.jobs.tasks import entering
@@ -124,7 +124,7 @@ class Services:
         host.grace = grace.seconds
         declared = partial(declared_throttles, registry)
         queues = QueueOrder(settings.queues, settings.weights)
-        consumer.pacer.viewpoint = Viewpoint(host.worker, queues, lambda: consumer.finder.paused, declared, wakeup.set)
+        consumer.timer_set.view = WorkerView(host.worker, queues, lambda: consumer.finder.paused, declared, wakeup.set)
         marker = StartMarker(database, environment.new_lock())
         slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker)
         self.slots = slots

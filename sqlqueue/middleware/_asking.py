@@ -98,5 +98,5 @@ class PermitDesk:
             ticket.answer = Answer(answered + permit.wait, permit.refused_by)
             # Not in the testing kit, whose clock may jump at any time.
             if permit.refused_by is not None and host.worker is not None:
-                until = asked + min(permit.ask_in, MAX_REMEMBERED)
+                until = asked + min(permit.retry_after, MAX_REMEMBERED)
                 self._refusal = _Refusal(question, ticket.position, until, ticket.answer)

@@ -71,8 +71,8 @@ class ThrottlesExceptions(Throttling):
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
         breaker = self.throttle_of(context)
         with released_in_trouble("its exceptions cannot be counted", context):
-            left, is_doubted = store.read(partial(read_pause, breaker=breaker), autocommit=True)
-            if is_doubted:
+            left, is_outdated = store.read(partial(read_pause, breaker=breaker), autocommit=True)
+            if is_outdated:
                 store.write(partial(shorten_pause, breaker=breaker))
                 left = min(left, self._pause)
         if left:

@@ -12,7 +12,7 @@ from itertools import count, islice
 
 import pytest
 
-from tests.support.internals import rounds
+from tests.support.internals import ticks
 from tests.support.simulation.permits.scenarios import SCENARIOS
 from tests.support.simulation.permits.world import PermitWorld
 from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
@@ -58,7 +58,7 @@ def test_permits_and_replacements_keep_the_guarantees(simulate, server):
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_permits_and_replacements_keep_the_guarantees_on_each_server(simulate, server):
     if server.name == "postgresql":
-        simulate_until(["pace in the journal"], simulate, islice(seeds_of("one_rate", OLD_SNAPSHOT_SEEDS.start), 5))
+        simulate_until(["list info in the journal"], simulate, islice(seeds_of("one_rate", OLD_SNAPSHOT_SEEDS.start), 5))
     else:
         simulate_until(["permit after a wait"], simulate, islice(seeds_of("one_rate", SEEDS[server.name]), 5))
     simulate_until(["replacement"], simulate, islice(seeds_of("replacements", SEEDS[server.name]), 5))
@@ -100,8 +100,8 @@ def one_more_permit(throttle, planned, moment):
     return max(moment, planned - throttle.burst * throttle.interval)
 
 
-def wake_known_jobs(self, pace, alarm, head, this_round, wake=rounds.Round._wake):
-    return wake(self, pace, alarm, head, this_round) if self._pacer.registry.knows(head.name) else rounds.Decision(pace, None)
+def wake_known_jobs(self, info, timer, head, this_tick, wake=ticks.Tick._wake):
+    return wake(self, info, timer, head, this_tick) if self._timer_set.registry.knows(head.name) else ticks.Decision(info, None)
 
 
 UNUSED, OVERTAKEN, LATE = "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
@@ -109,7 +109,7 @@ FAULTS = {
     "waiters ignore priorities": ("one_rate", "sqlqueue._features.waiting.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
     "fair keys take no turns": (
         "one_rate",
-        "sqlqueue._features.waiting.throttles.precedence.waiters_in_turn",
+        "sqlqueue._features.waiting.throttles.wake_order.waiters_round_robin",
         oldest_first,
         "R1 .* has had the turn",
     ),
@@ -120,38 +120,43 @@ FAULTS = {
         OVERTAKEN,
     ),
     "a burst is too large": ("one_rate", "sqlqueue._features.waiting.throttles.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
-    "no alarm rings": ("one_rate", "sqlqueue._features.waiting.throttles.pacer.Pacer.update", nothing, UNUSED),
+    "no timer fires": ("one_rate", "sqlqueue._features.waiting.throttles.timers.TimerSet.update", nothing, UNUSED),
     "nobody takes over": (
         "paused_tenants",
         "sqlqueue._features.waiting.throttles.throttles.Throttles.stalls",
         lambda *arguments: {},
         UNUSED,
     ),
-    "skipped waiters are woken one by one": ("skipped_waiters", "sqlqueue._features.waiting.throttles.pacing.GROWTH", 1, UNUSED),
+    "skipped waiters are woken one by one": ("skipped_waiters", "sqlqueue._features.waiting.throttles.wake_policy.GROWTH", 1, UNUSED),
     "paused waiters get permits": (
         "paused_queue",
-        "sqlqueue._features.waiting.throttles.rounds.paused_queues",
+        "sqlqueue._features.waiting.throttles.ticks.paused_queues",
         lambda controls: frozenset(),
         UNUSED,
     ),
     "unknown names are not woken": (
         "unknown_name",
-        "sqlqueue._features.waiting.throttles.rounds.Round._wake",
+        "sqlqueue._features.waiting.throttles.ticks.Tick._wake",
         wake_known_jobs,
         f"({UNUSED}|I4)",
     ),
-    "an old rate stays": ("changed_rate", "sqlqueue._features.waiting.throttles.pacer.Pacer.doubts", lambda *arguments: set(), UNUSED),
+    "an old rate stays": (
+        "changed_rate",
+        "sqlqueue._features.waiting.throttles.timers.TimerSet.find_outdated",
+        lambda *arguments: set(),
+        UNUSED,
+    ),
     "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
     "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R1 .* starts during"),
     "one item is woken for a chunk": (
         "chunks",
-        "sqlqueue._features.waiting.throttles.precedence.Precedence.choose",
-        lambda self, pace, rows, turns: ({rows[0].id: rows[0].priority}, turns),
+        "sqlqueue._features.waiting.throttles.wake_order.WakeOrder.choose",
+        lambda self, info, rows, rotation: ({rows[0].id: rows[0].priority}, rotation),
         "R1 the chunk",
     ),
-    "a pace outlives its waiters": (
+    "a list's info outlives its waiters": (
         "one_rate",
-        "sqlqueue._features.waiting.throttles.throttles.pace_key",
+        "sqlqueue._features.waiting.throttles.throttles.info_key",
         lambda key: "pace:other",
         "I6",
     ),

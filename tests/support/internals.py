@@ -88,10 +88,10 @@ from sqlqueue._features.unique.taking import UNTIL_STARTED
 from sqlqueue._features.waiting import journal, snapshots
 from sqlqueue._features.waiting.gates import GATES, open_gate
 from sqlqueue._features.waiting.limits.limits import Limits
-from sqlqueue._features.waiting.throttles import pacing, rounds
+from sqlqueue._features.waiting.throttles import ticks, wake_policy
 from sqlqueue._features.waiting.throttles.breakers import note_exception, read_pause
 from sqlqueue._features.waiting.throttles.permits import Permit, take_permits
-from sqlqueue._features.waiting.throttles.throttle_rows import Pace
+from sqlqueue._features.waiting.throttles.throttle_rows import ListInfo
 from sqlqueue._features.workflows import nesting
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
@@ -221,13 +221,13 @@ __all__ = [
     "Lease",
     "LeaseRenewer",
     "Limit",
+    "ListInfo",
     "Listener",
     "Listeners",
     "MoveReport",
     "News",
     "Outcome",
     "OutcomeWriter",
-    "Pace",
     "Periodic",
     "Permit",
     "PushOptions",
@@ -332,7 +332,6 @@ __all__ = [
     "outages",
     "outcome_writer",
     "own_database",
-    "pacing",
     "parsing",
     "parts_of",
     "poll_policy",
@@ -352,7 +351,6 @@ __all__ = [
     "request_stop",
     "revocation_key",
     "revoke",
-    "rounds",
     "run_of",
     "run_one",
     "scheduler_of",
@@ -379,12 +377,14 @@ __all__ = [
     "sweep_keys",
     "tables_of",
     "take_permits",
+    "ticks",
     "timeouts",
     "to_json",
     "tracebacks",
     "transactions",
     "unique_keys",
     "update_own_row",
+    "wake_policy",
     "wakeups",
     "watch_quickly",
     "watching",

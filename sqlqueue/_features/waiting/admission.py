@@ -25,8 +25,8 @@ from .gates import GATES, open_gate
 from .locked_keys import LockedKeys
 from .replacements import REPLACED
 from .snapshots import SnapshotWatch
-from .throttles.pacer import Alarm, Pacer
 from .throttles.throttles import Throttles
+from .throttles.timers import Timer, TimerSet
 
 __all__ = ["Admission", "Flushed"]
 
@@ -40,8 +40,8 @@ class Flushed(NamedTuple):
     """The `queue`, `priority` and `due_at` of each unparked job."""
     keys: Set[Key] = frozenset()
     """The keys whose next job is locked by another transaction."""
-    alarms: Collection[Alarm] = ()
-    ended_alarms: Collection[Alarm] = ()
+    timers: Collection[Timer] = ()
+    ended_timers: Collection[Timer] = ()
 
 
 NOTHING = Flushed()
@@ -58,7 +58,7 @@ class Admission:
         locked: pass it if the transaction runs in `locked.write`. Then locked keys are not handed on, and the caller
             has to leave out their jobs.
         watch: the worker's watch for old snapshots. Without it, keys that are in the journal return to their rows.
-        pacer: the worker's alarms. Without it, no waiter of a throttle is woken.
+        timer_set: the worker's throttle timers. Without it, no waiter of a throttle is woken.
         grace: for how long expired leases and holds keep their slots and turns.
     """
 
@@ -68,7 +68,7 @@ class Admission:
         tables: Tables,
         locked: LockedKeys | None = None,
         watch: SnapshotWatch | None = None,
-        pacer: Pacer | None = None,
+        timer_set: TimerSet | None = None,
         *,
         grace: Grace = cautious_grace,
     ) -> None:
@@ -78,7 +78,7 @@ class Admission:
         self._tables = tables
         self._locked = locked
         self._watch = watch
-        self._pacer = pacer
+        self._timer_set = timer_set
         self._grace = grace
         self._gates: dict[str, Gate] = {}
         """The gates that the transaction has needed so far, by kind."""
@@ -91,7 +91,7 @@ class Admission:
     def _gate(self, kind: str) -> Gate:
         if kind not in self._gates:
             self._gates[kind] = open_gate(
-                kind, self._connection, self._tables, self._watch, self._pacer, grace=self._grace
+                kind, self._connection, self._tables, self._watch, self._timer_set, grace=self._grace
             )
         return self._gates[kind]
 
@@ -119,14 +119,11 @@ class Admission:
         """
         self.recheck([(REPLACED, str(id)) for id in ids])
 
-    def ring(self, keys: Iterable[str], *, room: int = 0) -> None:
+    def tick(self, keys: Iterable[str], free_slots: int) -> None:
         """
-        The alarms of these throttles have rung.
-
-        Args:
-            room: how many jobs the worker can take for each of its own rates.
+        Wake the next waiters of these throttles, whose timers have fired. See `Tick` for `free_slots`.
         """
-        self._throttles.ring(room)
+        self._throttles.tick(free_slots)
         self.recheck([(Throttles.kind, key) for key in keys])
 
     def retried(self, row: sa.Row[Any]) -> None:
@@ -267,4 +264,4 @@ class Admission:
         flushed = Flushed(list(woken.values()), {key for id, key in successors if id in skipped})
         if Throttles.kind not in self._gates:
             return flushed
-        return flushed._replace(alarms=self._throttles.alarms.values(), ended_alarms=self._throttles.ended_alarms)
+        return flushed._replace(timers=self._throttles.timers.values(), ended_timers=self._throttles.ended_timers)

@@ -21,8 +21,8 @@ from .limits.limits import Limits
 from .order_keys.turns import Turns
 from .replacements import Replacements
 from .snapshots import SnapshotWatch
-from .throttles.pacer import Pacer
 from .throttles.throttles import Throttles
+from .throttles.timers import TimerSet
 
 __all__ = [
     "GATES",
@@ -45,7 +45,7 @@ def open_gate(
     connection: sa.Connection,
     tables: Tables,
     watch: SnapshotWatch | None = None,
-    pacer: Pacer | None = None,
+    timer_set: TimerSet | None = None,
     *,
     grace: Grace = cautious_grace,
 ) -> Gate:
@@ -56,7 +56,7 @@ def open_gate(
         return Replacements(connection, tables, grace)
     watch = watch or SnapshotWatch()
     if kind == Throttles.kind:
-        return Throttles(connection, tables, watch, pacer)
+        return Throttles(connection, tables, watch, timer_set)
     if kind == Turns.kind:
         return Turns(connection, tables, watch, grace)
     return Limits(connection, tables, watch, grace)
@@ -66,7 +66,7 @@ def stalled_keys(
     connection: sa.Connection,
     tables: Tables,
     watch: SnapshotWatch,
-    pacer: Pacer,
+    timer_set: TimerSet,
     in_use: Sequence[bool],
     *,
     grace: Grace,
@@ -75,7 +75,7 @@ def stalled_keys(
     The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
     """
     used = [kind for kind, is_used in zip(GATES, in_use, strict=True) if is_used]
-    gates = [open_gate(kind, connection, tables, watch, pacer, grace=grace) for kind in used]
+    gates = [open_gate(kind, connection, tables, watch, timer_set, grace=grace) for kind in used]
     needs_holds = any(kind != Throttles.kind for kind in used)
     holds = current_holds(connection, tables, grace) if needs_holds else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}

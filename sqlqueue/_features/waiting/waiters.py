@@ -1,8 +1,8 @@
 """
 The jobs that are parked for a limit or in a waiting list, and which of them are next: by priority, then by id.
 
-Fair keys take turns at a limit that they share. Nothing is stored for that: a slot goes to the key after the one that
-has left it.
+A limit that fair keys share serves them round-robin. Nothing is stored for that: a slot goes to the key after the one
+that has left it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = [
     "rival_queries",
     "waiter_key",
     "waiter_rank",
-    "waiters_in_turn",
+    "waiters_round_robin",
 ]
 
 
@@ -124,24 +124,24 @@ def rival_queries(
     return queries, {"prefix": prefix, "own": waiter_key(limit.key, priority, id=0), "low": low, "high": high}
 
 
-def waiters_in_turn(
+def waiters_round_robin(
     connection: sa.Connection,
     tables: Tables,
     limit: str,
     oldest: Sequence[int],
     *,
     lane: tuple[str, int],
-    had_turn: str | None,
+    last_served: str | None,
     keyless: Sequence[int] = (),
 ) -> tuple[list[int], str]:
     """
-    As many waiters of a lane as there are in `oldest`, and the fair key that has had its turn then.
+    Choose as many waiters of a lane as there are in `oldest`. Returns them, and the fair key that was served last.
 
     Args:
-        had_turn: the fair key after which to begin.
-        keyless: waiters without a key that get such a turn too.
-        oldest: the first waiters, all of that priority. One without a key or of another queue gets a turn in each
-            round.
+        last_served: the fair key after which to begin.
+        keyless: waiters without a key that are served like one more fair key.
+        oldest: the first waiters, all of that priority. One without a key or of another queue is served once in each
+            cycle.
     """
     jobs = tables.jobs.c
     low, high = key_range(*lane)
@@ -151,13 +151,13 @@ def waiters_in_turn(
         values = {"after": key, "high": high, "limit": limit, "chosen": chosen}
         return connection.execute(_first_after(tables), values).first()
 
-    key = had_turn if had_turn and had_turn.startswith(low) else low
+    key = last_served if last_served and last_served.startswith(low) else low
     while len(chosen) < len(oldest):
         row = first_after(key)
         if row is None:
             head = next(id for id in oldest if id not in chosen)
-            is_in_round = str(connection.scalar(sa.select(jobs.fair_key).where(jobs.id == head))).startswith(low)
-            other = next((id for id in keyless if id not in chosen), None) if is_in_round else head
+            is_in_cycle = str(connection.scalar(sa.select(jobs.fair_key).where(jobs.id == head))).startswith(low)
+            other = next((id for id in keyless if id not in chosen), None) if is_in_cycle else head
             row = first_after(low) if other is None else None
             if row is None:
                 chosen.append(other or head)

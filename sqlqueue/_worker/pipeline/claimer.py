@@ -80,9 +80,9 @@ class Claimer:
         """
         if self.wakeup.clear():
             self._policy.observe_wakeup()
-        pacer = self._consumer.pacer
-        if now >= pacer.next_at:
-            self._ring(now)
+        timer_set = self._consumer.timer_set
+        if now >= timer_set.next_at:
+            self._wake_throttled_jobs(now)
             now = self._environment.clock()
         load = self._load()
         match self._policy.decide(now, load):
@@ -96,7 +96,7 @@ class Claimer:
                 # Check both again, to avoid a lost wakeup.
                 if self._slots.busy <= wake_at < load.busy or (for_settlement and not self._settler.unwritten):
                     return now
-                return until if until < pacer.next_at else pacer.next_at
+                return until if until < timer_set.next_at else timer_set.next_at
             case ReturnWaiting():
                 self._slots.return_waiting()
             case StopIdling():
@@ -114,17 +114,17 @@ class Claimer:
         if news := self._listener.wait(seconds, for_pushes=self._waits_for_pushes, known=self._known_news):
             self._policy.observe_news(self._environment.clock(), news)
 
-    def _ring(self, now: float) -> None:
+    def _wake_throttled_jobs(self, now: float) -> None:
         """
         Wake the next waiters of throttles, also while no slot is free here: other workers may have some.
         """
-        pacer = self._consumer.pacer
+        timer_set = self._consumer.timer_set
         try:
-            has_woken = bool(keys := pacer.ring(now)) and self._consumer.repairs.ring(keys)
-        except DATABASE_ERRORS as error:  # the alarms ring again, and claims report an outage
+            has_woken = bool(keys := timer_set.fire(now)) and self._consumer.repairs.tick(keys)
+        except DATABASE_ERRORS as error:  # the timers fire again, and claims report an outage
             log.info("jobs wait longer for their rate limits and circuit breakers: %s", first_line(error))
             return
-        if has_woken or pacer.for_claim:
+        if has_woken or timer_set.for_claim:
             self._policy.observe_unparked()
 
     def _load(self) -> Load:

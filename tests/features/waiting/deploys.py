@@ -55,7 +55,7 @@ class Fleet:
         return self.started[before:]
 
     def wait(self, seconds=HOUR):
-        """Let time pass for everybody. No repair runs, so the jobs that are returned were woken by an alarm."""
+        """Let time pass for everybody. No repair runs, so the jobs that are returned were woken by a timer."""
         Clock(self.queue).advance(seconds)
         for worker in self.workers:
             worker.now += seconds

@@ -25,7 +25,7 @@ from sqlqueue._features.waiting.waiters import (
     read_waiters,
     rival_queries,
     waiter_key,
-    waiters_in_turn,
+    waiters_round_robin,
 )
 from sqlqueue._features.waiting.waiting_lists import HAS_WAITING, WaitingLists
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
@@ -73,12 +73,12 @@ class Limits(Gate):
         self._usage: dict[str, _Usage] = {}
         self._obsolete: set[str] = set()
         """The slots and lock rows to delete."""
-        self._had_turn: dict[str, Delivery] = {}
+        self._last_served: dict[str, Delivery] = {}
         """By shared limit, the last job with a fair key that has left a slot."""
 
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
         if delivery.fair_key is not None:
-            self._had_turn.update({limit.key: delivery for limit in delivery.limits if limit.is_shared})
+            self._last_served.update({limit.key: delivery for limit in delivery.limits if limit.is_shared})
         return [limit.key for limit in delivery.limits]
 
     def remove(self, ending: Ending) -> Iterable[str]:
@@ -155,7 +155,7 @@ class Limits(Gate):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        The waiters behind those already offered. Empty if the slot expires early, or if fair keys take turns at it.
+        The waiters behind those already offered. Empty if the slot expires early, or if fair keys share it.
         """
         (limit,) = delivery.limits
         floor = self._usage[limit.key].floor
@@ -196,19 +196,19 @@ class Limits(Gate):
             if free > 0:
                 first = self._lists.read(key, max(free, at_least), usage.floor)
                 usage.floor = rank_of(first[0].key) if first else None
-                found |= dict.fromkeys(self._in_turn(key, first), key)
+                found |= dict.fromkeys(self._round_robin(key, first), key)
         return found
 
-    def _in_turn(self, key: str, first: Sequence[sa.Row[Any]]) -> list[int]:
+    def _round_robin(self, key: str, first: Sequence[sa.Row[Any]]) -> list[int]:
         """
-        The waiters whose turn it is in place of these first ones, unless priorities decide.
+        The waiters that round-robin among fair keys serves in place of these first ones, unless priorities decide.
         """
         ids = [row.job_id for row in first]
-        ended = self._had_turn.get(key)
+        ended = self._last_served.get(key)
         if ended is None or any(row.key != waiter_key(key, ended.priority, row.job_id) for row in first):
             return ids
         lane = ended.queue, ended.priority
-        ids, _ = waiters_in_turn(self._connection, self._tables, key, ids, lane=lane, had_turn=ended.fair_key)
+        ids, _ = waiters_round_robin(self._connection, self._tables, key, ids, lane=lane, last_served=ended.fair_key)
         self._lists.offer(key, dict.fromkeys(ids, ended.priority))
         return ids
 

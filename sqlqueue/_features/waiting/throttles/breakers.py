@@ -11,9 +11,9 @@ import sqlalchemy as sa
 from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.key_kinds import pace_key
+from sqlqueue._model.key_kinds import info_key
 
-from .throttle_rows import BREAKER_OPEN, Pace, lock_state, pace_text, set_state, update_pace
+from .throttle_rows import BREAKER_OPEN, ListInfo, info_text, lock_state, set_state, update_info
 
 __all__ = ["forget_exceptions", "note_exception", "read_pause", "shorten_pause"]
 
@@ -22,19 +22,19 @@ def read_pause(connection: sa.Connection, tables: Tables, breaker: Throttle) -> 
     """
     The seconds until a breaker's pause ends, or 0, and whether the caller has to call `shorten_pause`.
     """
-    row = connection.execute(_reading(tables), {"named": breaker.key, "pace": pace_key(breaker.key)}).one_or_none()
+    row = connection.execute(_reading(tables), {"named": breaker.key, "info": info_key(breaker.key)}).one_or_none()
     if row is None or row.expires_at <= row.moment:
         return 0.0, False
-    is_doubted = row.pace is not None and Pace.from_text(breaker.key, row.pace).is_doubted
-    return float((row.expires_at - row.moment).total_seconds()), is_doubted
+    is_outdated = row.info is not None and ListInfo.from_text(breaker.key, row.info).is_outdated
+    return float((row.expires_at - row.moment).total_seconds()), is_outdated
 
 
 def shorten_pause(connection: sa.Connection, tables: Tables, breaker: Throttle) -> None:
     """
-    Let a pause that began under other settings last no longer than a new one would.
+    Shorten a pause that began before a deploy to the length that the new settings give it.
     """
-    state = lock_state(connection, tables, breaker.key, pace_key(breaker.key))
-    if update_pace(connection, tables, breaker, state.pace) and state.owner == BREAKER_OPEN:
+    state = lock_state(connection, tables, breaker.key, info_key(breaker.key))
+    if update_info(connection, tables, breaker, state.info) and state.owner == BREAKER_OPEN:
         set_state(
             connection, tables, breaker.key, min(state.expires_at, state.moment + breaker.interval), owner=BREAKER_OPEN
         )
@@ -71,5 +71,5 @@ def forget_exceptions(connection: sa.Connection, tables: Tables, breaker: Thrott
 @built_once
 def _reading(tables: Tables) -> Query:
     keys = tables.keys.c
-    query = sa.select(keys.expires_at, now().label("moment"), pace_text(tables))
+    query = sa.select(keys.expires_at, now().label("moment"), info_text(tables))
     return query.where(keys.key == sa.bindparam("named"), keys.owner == BREAKER_OPEN)

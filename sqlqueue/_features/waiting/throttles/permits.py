@@ -1,8 +1,8 @@
 """
-Gives out the permits of rate limits, to jobs that are about to start.
+The token bucket of a rate limit, which gives permits to jobs that are about to start.
 
-This is the generic cell rate algorithm. The *planned time* of a rate is that of its next permit if all had come one by
-one, and a permit may be taken `burst - 1` intervals before that.
+It is the generic cell rate algorithm, whose only state is the theoretical arrival time, here `next_free`: the time of
+the next permit if all had come one by one. A permit may be taken `burst - 1` intervals before that.
 
 A permit may be reserved a moment ahead. While jobs wait, only those that are first among them may do that. Any other
 job gets a permit only if that would go unused.
@@ -24,9 +24,9 @@ from sqlqueue._features.waiting.snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiters import first_waiters, rank_of, waiter_rank
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.key_kinds import KeyKind, key_of_list, list_of, pace_key
+from sqlqueue._model.key_kinds import KeyKind, info_key, key_of_list, list_of
 
-from .throttle_rows import MARGIN, THROTTLE, lock_state, planned_time, read_paces, set_state, state_key, update_pace
+from .throttle_rows import MARGIN, THROTTLE, lock_state, next_free_of, read_infos, set_state, state_key, update_info
 
 __all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
 
@@ -34,7 +34,7 @@ __all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
 AHEAD = timedelta(milliseconds=100)  # if no job waits
 AHEAD_OF_WAITERS = timedelta(milliseconds=200)  # if it is first. Jobs are woken later, but one may have overtaken it
 AHEAD_OF_OTHERS = timedelta(milliseconds=20)  # if others are first, at rates that lose permits unless they are reserved
-HEAD_START = timedelta(milliseconds=60)  # see `_Bucket.hold_back`
+HEAD_START = timedelta(milliseconds=60)  # see `_Bucket.keep_permit`
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,21 +48,21 @@ class Permit:
     wait: float
     """The seconds until then."""
     refused_by: Throttle | None = None
-    ask_in: float = 0.0
+    retry_after: float = 0.0
     """For so many seconds that rate also refuses the jobs that come after this one."""
 
 
 class _Refusal(NamedTuple):
     at: datetime
-    ask_at: datetime
+    retry_at: datetime
     throttle: Throttle
 
 
-def first_permit(throttle: Throttle, planned: datetime, moment: datetime) -> datetime:
+def first_permit(throttle: Throttle, next_free: datetime, moment: datetime) -> datetime:
     """
     The time of the next permit, which is not before `moment`.
     """
-    return max(moment, max(planned, moment) - (throttle.burst - 1) * throttle.interval)
+    return max(moment, max(next_free, moment) - (throttle.burst - 1) * throttle.interval)
 
 
 def take_permits(
@@ -75,7 +75,7 @@ def take_permits(
     watch: SnapshotWatch | None = None,
 ) -> list[Permit]:
     """
-    Answer the jobs in order. Each gets a permit of all these rates for the same moment, or of none.
+    Answer the jobs' requests in order. Each gets a permit of all these rates for the same moment, or of none.
     """
     buckets = [_Bucket(connection, tables, throttle, state_key(throttle, worker)) for throttle in sorted(throttles)]
     moment = buckets[-1].moment
@@ -87,20 +87,20 @@ def take_permits(
 
 def _answer(buckets: Sequence[_Bucket], job: Delivery, moment: datetime) -> Permit:
     if refusals := [refusal for bucket in buckets if (refusal := bucket.refusal(job, moment)) is not None]:
-        at, ask_at, throttle = max(refusals)
+        at, retry_at, throttle = max(refusals)
         for bucket in buckets:
             if bucket.has_woken(job) and bucket.throttle != throttle and at - moment <= bucket.throttle.interval:
-                bucket.hold_back(job, at)
-        return Permit(at, (at - moment).total_seconds(), throttle, (ask_at - moment).total_seconds())
-    at = max(first_permit(bucket.throttle, bucket.planned, moment) for bucket in buckets)
+                bucket.keep_permit(job, at)
+        return Permit(at, (at - moment).total_seconds(), throttle, (retry_at - moment).total_seconds())
+    at = max(first_permit(bucket.throttle, bucket.next_free, moment) for bucket in buckets)
     for bucket in buckets:
-        bucket.planned = max(bucket.planned, at) + bucket.throttle.interval
+        bucket.next_free = max(bucket.next_free, at) + bucket.throttle.interval
     return Permit(at, (at - moment).total_seconds())
 
 
 class _Bucket:
     """
-    The state of a rate, locked.
+    The locked state of a rate limit.
     """
 
     def __init__(self, connection: sa.Connection, tables: Tables, throttle: Throttle, key: str) -> None:
@@ -108,48 +108,48 @@ class _Bucket:
         self._connection = connection
         self._tables = tables
         self._list = list_of(throttle.key)
-        state = lock_state(connection, tables, key, pace_key(throttle.key))
+        state = lock_state(connection, tables, key, info_key(throttle.key))
         self._state = state
         self._journal = Journal(connection, tables, KeyKind.RATE)
         self._journal.read([key] if state.owner == OWNER else [])
         self._entry = self._journal[key] if state.owner == OWNER else None
-        self._stored = planned_time(state, self._entry)
+        self._stored = next_free_of(state, self._entry)
         self.moment: datetime = state.moment
-        self.planned = self._stored
-        if update_pace(connection, tables, throttle, state.pace):
-            # A slower rate has planned further ahead than this one can.
-            self.planned = min(self.planned, self.moment + AHEAD_OF_WAITERS + throttle.burst * throttle.interval)
+        self.next_free = self._stored
+        if update_info(connection, tables, throttle, state.info):
+            # The slower rate before a deploy has reserved further ahead than this one can.
+            self.next_free = min(self.next_free, self.moment + AHEAD_OF_WAITERS + throttle.burst * throttle.interval)
 
     def has_woken(self, job: Delivery) -> bool:
         return job.woken_for == self._list
 
     def refusal(self, job: Delivery, moment: datetime) -> _Refusal | None:
-        at = first_permit(self.throttle, self.planned, moment)
+        at = first_permit(self.throttle, self.next_free, moment)
         ahead_of_others = AHEAD_OF_OTHERS if self.throttle.interval < AHEAD else timedelta()
-        if at - moment <= (AHEAD if self._state.pace is None else ahead_of_others):
+        if at - moment <= (AHEAD if self._state.info is None else ahead_of_others):
             return None
         if at - moment <= AHEAD_OF_WAITERS and (self.has_woken(job) or self._is_first(job)):
             return None
         return _Refusal(at, at - ahead_of_others, self.throttle)
 
-    def hold_back(self, job: Delivery, until: datetime) -> None:
+    def keep_permit(self, job: Delivery, until: datetime) -> None:
         """
         Keep the next permit for a job that needs one of another rate as well, and is going to be woken for that.
 
         Otherwise the jobs that need only one of the two would take each permit as soon as it comes.
 
         A job that was woken for its queue or its fair key may not be first, and could then not reserve that permit. If
-        both rates kept permits for it, they would refuse it in turn, and let no job start.
+        both rates kept permits for it, they would refuse it alternately, and let no job start.
         """
         if self._is_first(job):
             burst = (self.throttle.burst - 1) * self.throttle.interval
-            self.planned = max(self.planned, until + HEAD_START + burst)
+            self.next_free = max(self.next_free, until + HEAD_START + burst)
 
     def _is_first(self, job: Delivery) -> bool:
         """
         Whether the job comes before all waiters, by priority and id. Without any, it must have waited for a throttle.
         """
-        if self._state.pace is None:
+        if self._state.info is None:
             return key_of_list(job.woken_for) is not None
         return waiter_rank(job.priority, job.id) <= self._first_rank
 
@@ -157,22 +157,22 @@ class _Bucket:
     def _first_rank(self) -> int:
         key = self.throttle.key
         journal = Journal(self._connection, self._tables, THROTTLE)
-        paces, _ = read_paces(self._connection, self._tables, [key], journal, lock=False)
-        floor = paces[key].floor if paces else 0
+        infos, _ = read_infos(self._connection, self._tables, [key], journal, lock=False)
+        floor = infos[key].floor if infos else 0
         waiters, _ = first_waiters(self._connection, self._tables, self._list, 1, floor=floor)
         return rank_of(waiters[0].key) if waiters else 0
 
     def flush(self, watch: SnapshotWatch | None) -> None:
-        if self.planned == self._stored:
+        if self.next_free == self._stored:
             return
         state = self._state
-        # Earlier releases count their waiting jobs here. With a count of 0 those ask again at the next permit.
+        # Earlier releases count their waiting jobs here. With a count of 0 those try again at the next permit.
         if watch is not None and watch.forwards(state.key, self._entry):
-            self._journal.put(state.key, None, "0", self.planned)
-            if self._entry is None or self.planned > state.expires_at or self.planned < self._stored:
-                set_state(self._connection, self._tables, state.key, self.planned + MARGIN, owner=OWNER)
+            self._journal.put(state.key, None, "0", self.next_free)
+            if self._entry is None or self.next_free > state.expires_at or self.next_free < self._stored:
+                set_state(self._connection, self._tables, state.key, self.next_free + MARGIN, owner=OWNER)
         else:
             if self._entry is not None:
                 self._journal.drop(state.key)
-            set_state(self._connection, self._tables, state.key, self.planned)
+            set_state(self._connection, self._tables, state.key, self.next_free)
         self._journal.flush()

@@ -3,7 +3,7 @@ The rows of a throttle in the table of keys, apart from the waiting list.
 
 - Its *state* says when the next job may start. `permits.py` and `breakers.py` write it. A row whose `expires_at` has
   passed means the same as no row, so it may be deleted at any time.
-- Its *pace* exists while jobs wait. It has the throttle's settings for workers that have not run any of these jobs.
+- Its `ListInfo` exists while jobs wait. It has the throttle's settings, for workers that have run none of these jobs.
 
 Under an old snapshot a busy row is continued in the journal. The state of a rate then has a time that is never earlier
 than the true one, and is rewritten once a minute. Release 0.3 uses that time, and clears the journal's marker in
@@ -26,24 +26,24 @@ from sqlqueue._database.schema import EARLIEST, FAR, Query, Tables, built_once
 from sqlqueue._features.waiting.journal import FORWARDED, OWNER, Entry, Journal
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.key_kinds import KeyKind, pace_key, shared_key, split_key, throttle_of_pace
+from sqlqueue._model.key_kinds import KeyKind, info_key, shared_key, split_key, throttle_of_info
 
 __all__ = [
     "BREAKER_OPEN",
     "MARGIN",
     "THROTTLE",
-    "Pace",
-    "all_paces",
+    "ListInfo",
+    "all_infos",
     "digest_of",
+    "info_text",
+    "infos_in",
     "lock_state",
-    "pace_text",
-    "paces_in",
-    "planned_time",
-    "read_paces",
-    "read_planned",
+    "next_free_of",
+    "read_infos",
+    "read_next_free",
     "set_state",
     "state_key",
-    "update_pace",
+    "update_info",
 ]
 
 THROTTLE = "throttle"
@@ -51,9 +51,9 @@ BREAKER_OPEN = "closed"  # the stored spelling
 """In the column `owner` of a breaker's state: jobs pause until the row expires."""
 MARGIN = timedelta(minutes=1)  # how much later than the journal's time the row's time may be
 TRIES = 5
-# Paces are found through the index, because no other key expires between these times. That of a limit is after FAR.
-PACE_EXPIRY = datetime(9400, 1, 1, tzinfo=UTC)
-EARLIEST_PACE_EXPIRY = datetime(5000, 1, 1, tzinfo=UTC)  # a test's clock moves all times back
+# The index finds all `ListInfo` rows, because no other key expires between these times. A limit's expires after FAR.
+INFO_EXPIRY = datetime(9400, 1, 1, tzinfo=UTC)
+EARLIEST_INFO_EXPIRY = datetime(5000, 1, 1, tzinfo=UTC)  # a test's clock moves all times back
 SEVERAL = "*"
 
 
@@ -70,15 +70,15 @@ def state_key(throttle: Throttle, worker: str | None) -> str:
     return shared_key(KeyKind.RATE, "", f"{name}@{worker}")
 
 
-def lock_state(connection: sa.Connection, tables: Tables, key: str, pace: str = "") -> sa.Row[Any]:
+def lock_state(connection: sa.Connection, tables: Tables, key: str, info: str = "") -> sa.Row[Any]:
     """
     Lock the state of a throttle. A missing row is inserted as just expired.
 
-    Returns `key`, `expires_at`, the count as `number`, `owner`, the clock as `moment`, and as `pace` the text of the
+    Returns `key`, `expires_at`, the count as `number`, `owner`, the clock as `moment`, and as `info` the text of the
     row with that key, which is not locked.
     """
     for _ in range(TRIES):
-        row = connection.execute(_locking_state(tables), {"named": key, "pace": pace}).one_or_none()
+        row = connection.execute(_locking_state(tables), {"named": key, "info": info}).one_or_none()
         if row is not None:
             return row
         database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": now()})
@@ -97,21 +97,21 @@ def set_state(
     connection.execute(_setting_state(tables), {"named": key, "expires_at": expires_at, "count": count, "owner": owner})
 
 
-def planned_time(state: sa.Row[Any], entry: Entry | None) -> datetime:
+def next_free_of(state: sa.Row[Any], entry: Entry | None) -> datetime:
     """
-    The time in the state of a rate, given its entry in the journal if it has the marker.
+    A rate's `next_free`, from its row, or from its entry in the journal if the row is forwarded.
     """
     stored: datetime = state.expires_at
     return stored if entry is None else entry.expires_at or stored - MARGIN
 
 
-def read_planned(
-    connection: sa.Connection, tables: Tables, paces: Mapping[str, Pace], worker: str | None
+def read_next_free(
+    connection: sa.Connection, tables: Tables, infos: Mapping[str, ListInfo], worker: str | None
 ) -> dict[str, datetime]:
     """
-    By key, the planned time of a rate or the end of a breaker's pause. It is `EARLIEST` if there is none.
+    By key, a rate's `next_free` or the end of a breaker's pause. It is `EARLIEST` if there is none.
     """
-    state_keys = {key: state_key(pace.throttle, worker) for key, pace in paces.items()}
+    state_keys = {key: state_key(info.throttle, worker) for key, info in infos.items()}
     query = _reading(tables, database_of(connection.dialect), lock=False)
     rows = read_by_keys(connection, query, set(state_keys.values()))
     journal = Journal(connection, tables, KeyKind.RATE)
@@ -119,27 +119,27 @@ def read_planned(
     found = {}
     for row in rows:
         if row.owner == BREAKER_OPEN or not KeyKind.BREAKER.matches(row.key):
-            found[row.key] = planned_time(row, journal[row.key] if row.owner == OWNER else None)
+            found[row.key] = next_free_of(row, journal[row.key] if row.owner == OWNER else None)
     return {key: found.get(state, EARLIEST) for key, state in state_keys.items()}
 
 
-# --- the pace ---------------------------------------------------------------------------------------------------------
+# --- the list info ----------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class ListInfo:
     """
-    What is stored about a throttle while jobs wait for it.
+    The stored description of a throttle's waiting list.
     """
 
     throttle: Throttle
-    """As the last job that asked has declared it."""
+    """The settings of the last request."""
     queue: str
     """A digest of the queue of all its waiters so far, or `SEVERAL`."""
     fair_key: str
     """The same for their fair keys."""
-    is_doubted: bool = False
-    """A worker's code declares other settings. The next job that asks corrects the state by its own."""
+    is_outdated: bool = False
+    """A worker's code declares other settings. The next request for a permit corrects the state."""
     woken: int | None = None
     """The last job that was woken."""
     floor: int = 0
@@ -148,14 +148,14 @@ class Pace:
     """Its entry in the journal, if the row is forwarded."""
 
     @classmethod
-    def begin(cls, throttle: Throttle, job: Delivery) -> Pace:
+    def begin(cls, throttle: Throttle, job: Delivery) -> ListInfo:
         return cls(throttle, digest_of(job.queue), digest_of(job.fair_key or ""))
 
     @classmethod
-    def from_text(cls, key: str, text: str) -> Pace:
-        interval, burst, is_per_worker, is_doubted, queue, fair_key = json.loads(text)
+    def from_text(cls, key: str, text: str) -> ListInfo:
+        interval, burst, is_per_worker, is_outdated, queue, fair_key = json.loads(text)
         throttle = Throttle(key, timedelta(microseconds=interval), burst, bool(is_per_worker))
-        return cls(throttle, queue, fair_key, bool(is_doubted))
+        return cls(throttle, queue, fair_key, bool(is_outdated))
 
     @property
     def has_several_queues(self) -> bool:
@@ -165,84 +165,84 @@ class Pace:
     def has_several_fair_keys(self) -> bool:
         return self.fair_key == SEVERAL
 
-    def joined_by(self, job: Delivery) -> Pace:
-        alone = Pace.begin(self.throttle, job)
+    def joined_by(self, job: Delivery) -> ListInfo:
+        alone = ListInfo.begin(self.throttle, job)
         queue = self.queue if self.queue == alone.queue else SEVERAL
         fair_key = self.fair_key if self.fair_key == alone.fair_key else SEVERAL
         return replace(self, queue=queue, fair_key=fair_key)
 
     def to_text(self) -> str:
         _, interval, burst, is_per_worker = self.throttle
-        numbers = interval // timedelta.resolution, burst, int(is_per_worker), int(self.is_doubted)
+        numbers = interval // timedelta.resolution, burst, int(is_per_worker), int(self.is_outdated)
         return json.dumps([*numbers, self.queue, self.fair_key], separators=(",", ":"))
 
     def to_row(self, *, is_forwarded: bool) -> dict[str, Any]:
         job_id = FORWARDED if is_forwarded else self.woken
-        row = {"key": pace_key(self.throttle.key), "job_id": job_id, "owner": self.to_text()}
-        return row | {"expires_at": PACE_EXPIRY}
+        row = {"key": info_key(self.throttle.key), "job_id": job_id, "owner": self.to_text()}
+        return row | {"expires_at": INFO_EXPIRY}
 
 
 def digest_of(text: str) -> str:
     """
-    A queue or a fair key as a pace stores it.
+    A queue or a fair key as a `ListInfo` stores it.
     """
     return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 
-def read_paces(
+def read_infos(
     connection: sa.Connection, tables: Tables, keys: Collection[str], journal: Journal, *, lock: bool
-) -> tuple[dict[str, Pace], datetime]:
+) -> tuple[dict[str, ListInfo], datetime]:
     """
-    The paces of those of the throttles that have waiters, and the database's time if there are any.
+    The `ListInfo` of each of these throttles that has waiters, and the database's time if there are any.
     """
     query = _reading(tables, database_of(connection.dialect), lock)
-    return paces_in(read_by_keys(connection, query, map(pace_key, keys)), journal)
+    return infos_in(read_by_keys(connection, query, map(info_key, keys)), journal)
 
 
-def paces_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, Pace], datetime]:
+def infos_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, ListInfo], datetime]:
     """
-    `read_paces` for rows of `all_paces`.
+    `read_infos` for rows of `all_infos`.
     """
-    by_key = {throttle_of_pace(row.key): row for row in rows}
+    by_key = {throttle_of_info(row.key): row for row in rows}
     journal.read(key for key, row in by_key.items() if row.job_id == FORWARDED)
-    paces = {}
+    infos = {}
     for key, row in by_key.items():
-        pace = Pace.from_text(key, row.owner)
+        info = ListInfo.from_text(key, row.owner)
         if row.job_id == FORWARDED:
             entry = journal[key]
-            paces[key] = replace(pace, woken=entry.job_id, floor=int(entry.owner or 0), entry=entry)
+            infos[key] = replace(info, woken=entry.job_id, floor=int(entry.owner or 0), entry=entry)
         else:
-            paces[key] = replace(pace, woken=row.job_id)
-    return paces, max((row.moment for row in by_key.values()), default=EARLIEST)
+            infos[key] = replace(info, woken=row.job_id)
+    return infos, max((row.moment for row in by_key.values()), default=EARLIEST)
 
 
-def update_pace(connection: sa.Connection, tables: Tables, throttle: Throttle, text: str | None) -> bool:
+def update_info(connection: sa.Connection, tables: Tables, throttle: Throttle, text: str | None) -> bool:
     """
-    Write the settings of a job that asks into the pace that has this text. Returns whether they were in doubt.
+    Store a request's settings in the `ListInfo` that has this text. Returns whether it was marked as outdated.
     """
-    seen = None if text is None else Pace.from_text(throttle.key, text)
-    if seen is None or (seen.throttle == throttle and not seen.is_doubted):
+    seen = None if text is None else ListInfo.from_text(throttle.key, text)
+    if seen is None or (seen.throttle == throttle and not seen.is_outdated):
         return False
     keys = tables.keys.c
-    updated = replace(seen, throttle=throttle, is_doubted=False)
-    unchanged = keys.key == pace_key(throttle.key), keys.owner == text  # else the next job writes them
+    updated = replace(seen, throttle=throttle, is_outdated=False)
+    unchanged = keys.key == info_key(throttle.key), keys.owner == text  # else the next job writes them
     connection.execute(sa.update(tables.keys).where(*unchanged).values(owner=updated.to_text()))
-    return seen.is_doubted
+    return seen.is_outdated
 
 
 @built_once
-def all_paces(tables: Tables) -> Query:
+def all_infos(tables: Tables) -> Query:
     keys = tables.keys.c
-    is_pace = sa.or_(*(keys.key.like(f"{kind}:%") for kind in (KeyKind.RATE_PACE, KeyKind.BREAKER_PACE)))
-    return _rows(tables).where(keys.expires_at.between(EARLIEST_PACE_EXPIRY, FAR), is_pace)
+    is_info = sa.or_(*(keys.key.like(f"{kind}:%") for kind in (KeyKind.RATE_INFO, KeyKind.BREAKER_INFO)))
+    return _rows(tables).where(keys.expires_at.between(EARLIEST_INFO_EXPIRY, FAR), is_info)
 
 
-def pace_text(tables: Tables) -> sa.Label[str]:
+def info_text(tables: Tables) -> sa.Label[str]:
     """
-    The text of the pace whose key is the parameter `pace`.
+    The text of the `ListInfo` whose key is the parameter `info`.
     """
-    paces = tables.keys.alias("paces").c
-    return sa.select(paces.owner).where(paces.key == sa.bindparam("pace")).scalar_subquery().label("pace")
+    infos = tables.keys.alias("infos").c
+    return sa.select(infos.owner).where(infos.key == sa.bindparam("info")).scalar_subquery().label("info")
 
 
 def _rows(tables: Tables) -> Query:
@@ -260,7 +260,7 @@ def _reading(tables: Tables, database: Database, lock: bool) -> Query:
 @built_once
 def _locking_state(tables: Tables) -> Query:
     keys = tables.keys.c
-    query = _rows(tables).add_columns(keys.count.label("number"), pace_text(tables))
+    query = _rows(tables).add_columns(keys.count.label("number"), info_text(tables))
     return query.where(keys.key == sa.bindparam("named")).with_for_update()
 
 

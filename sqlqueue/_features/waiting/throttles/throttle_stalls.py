@@ -1,5 +1,5 @@
 """
-The repair's search for throttles whose waiters nobody wakes. It reads all that have waiters, in bulk and without locks.
+The repair's search for throttles whose waiters no worker wakes. It reads all lists in bulk, and without locks.
 """
 
 from __future__ import annotations
@@ -13,58 +13,62 @@ from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._features.waiting.journal import Journal
 
-from .pacer import Pacer, ServedQueues
-from .pacing import is_near, seconds_to_wait
-from .rounds import doubted_throttles, read_woken
-from .throttle_rows import Pace, all_paces, digest_of, paces_in, read_planned
+from .throttle_rows import ListInfo, all_infos, digest_of, infos_in, read_next_free
+from .ticks import outdated_throttles, read_woken
+from .timers import ServedQueues, TimerSet
+from .wake_policy import is_near, seconds_to_wait
 
 __all__ = ["stalled_throttles"]
 
 
-def stalled_throttles(connection: sa.Connection, tables: Tables, journal: Journal, pacer: Pacer) -> dict[str, int]:
+def stalled_throttles(
+    connection: sa.Connection, tables: Tables, journal: Journal, timer_set: TimerSet
+) -> dict[str, int]:
     """
-    The throttles that have a permit or that this worker doubts, each with the job that was woken last.
+    The throttles that have a permit or look outdated to this worker, each with the job that was woken last.
     """
-    rows = connection.execute(_paces_with_woken_jobs(tables)).all()
-    stored, moment = paces_in(rows, journal)
+    rows = connection.execute(_infos_with_woken_jobs(tables)).all()
+    stored, moment = infos_in(rows, journal)
     unclaimed = _unclaimed_jobs(connection, tables, rows, stored.values())
-    served = ServedQueues(pacer.viewpoint)
+    served = ServedQueues(timer_set.view)
 
-    def may_need_round(pace: Pace) -> bool:
-        alarm = pacer.alarm_of(pace.throttle.key)
-        if pace.throttle.is_per_worker:
-            return pace.queue in served and (alarm is None or pacer.worker is None)
-        if (pace.woken, pace.queue) not in unclaimed:
+    def may_need_tick(info: ListInfo) -> bool:
+        timer = timer_set.timer_of(info.throttle.key)
+        if info.throttle.is_per_worker:
+            return info.queue in served and (timer is None or timer_set.worker is None)
+        if (info.woken, info.queue) not in unclaimed:
             return True
-        # The list rests. A worker of its queue looks once, because a more urgent waiter might get a slot.
-        return pace.queue in served and (alarm is None or alarm.woken != pace.woken)
+        # The list is stuck. A worker of its queue looks once, because a more urgent waiter might get a slot.
+        return info.queue in served and (timer is None or timer.woken != info.woken)
 
-    paces = {key: pace for key, pace in stored.items() if may_need_round(pace)}
-    planned = read_planned(connection, tables, paces, pacer.worker)
-    doubted = doubted_throttles(pacer, paces, planned, moment)
+    infos = {key: info for key, info in stored.items() if may_need_tick(info)}
+    next_free = read_next_free(connection, tables, infos, timer_set.worker)
+    outdated = outdated_throttles(timer_set, infos, next_free, moment)
     found = {}
-    for key in sorted(paces, key=planned.__getitem__):  # a short-lived worker repairs only the first ones
-        throttle = paces[key].throttle
-        if throttle in doubted or is_near(throttle, seconds_to_wait(throttle, planned[key], moment), pacer.timing):
-            found[key] = paces[key].woken or 0
+    for key in sorted(infos, key=next_free.__getitem__):  # a short-lived worker repairs only the first ones
+        throttle = infos[key].throttle
+        if throttle in outdated or is_near(
+            throttle, seconds_to_wait(throttle, next_free[key], moment), timer_set.timing
+        ):
+            found[key] = infos[key].woken or 0
     return found
 
 
 def _unclaimed_jobs(
-    connection: sa.Connection, tables: Tables, rows: Iterable[sa.Row[Any]], paces: Iterable[Pace]
+    connection: sa.Connection, tables: Tables, rows: Iterable[sa.Row[Any]], infos: Iterable[ListInfo]
 ) -> set[tuple[int, str]]:
     """
     The ids of the woken jobs that are due, each with the digest of its queue.
     """
     queues = {row.job_id: row.due_in_queue for row in rows if row.due_in_queue is not None}
-    in_journal = [pace for pace in paces if pace.entry is not None]  # their rows name no job
+    in_journal = [info for info in infos if info.entry is not None]  # their rows name no job
     queues |= {id: job.queue for id, job in read_woken(connection, tables, in_journal).items() if job.is_due}
     return {(id, digest_of(str(queue))) for id, queue in queues.items()}
 
 
 @built_once
-def _paces_with_woken_jobs(tables: Tables) -> Query:
+def _infos_with_woken_jobs(tables: Tables) -> Query:
     jobs = tables.jobs.c
     queue_if_due = sa.case((jobs.available_at <= now(), jobs.queue))
     woken = sa.select(queue_if_due).where(jobs.id == tables.keys.c.job_id).scalar_subquery()
-    return all_paces(tables).add_columns(woken.label("due_in_queue"))
+    return all_infos(tables).add_columns(woken.label("due_in_queue"))

@@ -19,14 +19,14 @@ from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.key_kinds import KeyKind, key_of_list, list_of, pace_key, split_key
+from sqlqueue._model.key_kinds import KeyKind, info_key, key_of_list, list_of, split_key
 
-from .pacer import Alarm, Pacer
-from .pacing import BACKUP_DELAY, seconds_to_wait
 from .permits import first_permit
-from .rounds import Round
-from .throttle_rows import THROTTLE, Pace, all_paces, read_paces, read_planned
+from .throttle_rows import THROTTLE, ListInfo, all_infos, read_infos, read_next_free
 from .throttle_stalls import stalled_throttles
+from .ticks import Tick
+from .timers import Timer, TimerSet
+from .wake_policy import STANDBY_DELAY, seconds_to_wait
 
 __all__ = ["Throttles"]
 
@@ -35,26 +35,29 @@ class Throttles(Gate):
     """
     The gate of rate limits and circuit breakers.
 
-    Jobs ask a throttle when they start, and not at their claim: outer middleware may decide that they need no permit.
-    So it is their settlement that parks them. They are woken in *rounds*, which an alarm or the repair begins.
+    Jobs request a permit when they start, and not at their claim: outer middleware may decide that they need no permit.
+    So it is their settlement that parks them. They are woken by ticks, which a timer or the repair runs.
     """
 
     kind = THROTTLE
 
-    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch, pacer: Pacer | None) -> None:
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch, timer_set: TimerSet | None
+    ) -> None:
         super().__init__(connection, tables)
         self._watch = watch
-        self._pacer = pacer
+        self._timer_set = timer_set
         self._journal = Journal(connection, tables, self.kind)
-        self.alarms: dict[str, Alarm] = {}
-        """The alarms to set after the commit."""
-        self.ended_alarms: list[Alarm] = []
+        self.timers: dict[str, Timer] = {}
+        """The timers to set after the commit."""
+        self.ended_timers: list[Timer] = []
         self._lists = WaitingLists(connection, tables)
         self._keys: set[str] = set()
-        self._stored: dict[str, Pace] = {}
-        self._paces: dict[str, Pace] = {}
+        self._stored: dict[str, ListInfo] = {}
+        self._infos: dict[str, ListInfo] = {}
         self._moment = EARLIEST
-        self._room: int | None = None
+        self._is_tick = False
+        self._free_slots = 0
 
     def remove(self, ending: Ending) -> Iterable[str]:
         key = key_of_list(ending.waited_for)
@@ -67,72 +70,72 @@ class Throttles(Gate):
         keys = left - self._keys
         self._keys |= keys
         self._lists.lock({list_of(key) for key in keys}, exist=len(keys) == 1)  # with one key the order cannot matter
-        paces, moment = read_paces(self._connection, self._tables, keys, self._journal, lock=True)
+        infos, moment = read_infos(self._connection, self._tables, keys, self._journal, lock=True)
         self._moment = max(self._moment, moment)
-        self._stored |= paces
-        self._paces |= paces
+        self._stored |= infos
+        self._infos |= infos
 
     def park(self, job: Delivery, throttle: Throttle) -> None:
         """
         Park a job that a throttle has refused. Its key must be locked.
         """
         key = throttle.key
-        pace = self._paces[key].joined_by(job) if key in self._paces else Pace.begin(throttle, job)
-        self._paces[key] = pace
+        info = self._infos[key].joined_by(job) if key in self._infos else ListInfo.begin(throttle, job)
+        self._infos[key] = info
         self._lists.add(list_of(key), job)
-        if pace.has_several_fair_keys and not job.fair_key:
+        if info.has_several_fair_keys and not job.fair_key:
             self._lists.add_keyless(list_of(key), job)
         self.blocked[list_of(key)].append(job.id)
         if key not in self._stored:
-            self.alarms[key] = Alarm(throttle, delay=0.0, woken=None)
+            self.timers[key] = Timer(throttle, delay=0.0, woken=None)
         else:
-            delay = 0.0 if throttle.is_per_worker else BACKUP_DELAY
-            self.alarms[key] = Alarm(throttle, delay, self._stored[key].woken, is_backup=True)
+            delay = 0.0 if throttle.is_per_worker else STANDBY_DELAY
+            self.timers[key] = Timer(throttle, delay, self._stored[key].woken, is_standby=True)
 
-    def ring(self, room: int) -> None:
+    def tick(self, free_slots: int) -> None:
         """
-        Make the transaction a round for all its keys.
-
-        Args:
-            room: how many jobs the worker can take for each of its own rates.
+        Make the transaction a tick for all its keys. See `Tick` for `free_slots`.
         """
-        self._room = room
+        self._is_tick = True
+        self._free_slots = free_slots
 
     def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         """
-        The waiters for the next permits, if this is a round.
+        The waiters for the next permits, if this is a tick.
         """
-        pacer = self._pacer
-        if pacer is None or not (is_repair or self._room is not None):
+        timer_set = self._timer_set
+        if timer_set is None or not (is_repair or self._is_tick):
             return {}
-        alarms = {key: alarm for key in self._keys if (alarm := pacer.alarm_of(key)) is not None}
-        self.ended_alarms += alarms.values()
-        this_round = Round(self._connection, self._tables, self._lists, pacer, self._moment, self._room)
+        timers = {key: timer for key in self._keys if (timer := timer_set.timer_of(key)) is not None}
+        self.ended_timers += timers.values()
+        this_tick = Tick(
+            self._connection, self._tables, self._lists, timer_set, self._moment, is_repair, self._free_slots
+        )
         found: dict[int, str] = {}
-        for key, (pace, alarm, ids) in this_round.decide(self._paces, alarms).items():
-            if not pace.throttle.is_per_worker:  # each worker remembers for itself what it has woken
-                self._paces[key] = pace
-            if alarm is not None:
-                self.alarms[key] = alarm
+        for key, (info, timer, ids) in this_tick.decide(self._infos, timers).items():
+            if not info.throttle.is_per_worker:  # each worker remembers for itself what it has woken
+                self._infos[key] = info
+            if timer is not None:
+                self.timers[key] = timer
             found |= dict.fromkeys(ids, key)
         return found
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
-        with_keyless = {list_of(key) for key, pace in self._paces.items() if pace.has_several_fair_keys}
+        with_keyless = {list_of(key) for key, info in self._infos.items() if info.has_several_fair_keys}
         empty = self._lists.flush(woken, with_keyless)
         ended = []
         changed = []
-        for key, pace in self._paces.items():
+        for key, info in self._infos.items():
             stored = self._stored.get(key)
-            # A doubt has to last until the job that was woken for it has asked.
-            if list_of(key) in empty and not (pace.is_doubted and key in self.alarms):
-                ended.append(pace_key(key))
-                self.alarms.pop(key, None)
-                if pace.entry is not None:
+            # Keep the settings marked as outdated until the woken job requests a permit.
+            if list_of(key) in empty and not (info.is_outdated and key in self.timers):
+                ended.append(info_key(key))
+                self.timers.pop(key, None)
+                if info.entry is not None:
                     self._journal.drop(key)
                 continue
-            row = pace.to_row(is_forwarded=self._journal_keeps(key, pace))
+            row = info.to_row(is_forwarded=self._journal_keeps(key, info))
             if stored is None or row != stored.to_row(is_forwarded=stored.entry is not None):
                 changed.append(row)
         delete_by_keys(self._connection, table, ended)
@@ -140,32 +143,32 @@ class Throttles(Gate):
             self._database.insert_missing(self._connection, table, changed, update=("job_id", "owner"))
         self._journal.flush()
 
-    def _journal_keeps(self, key: str, pace: Pace) -> bool:
+    def _journal_keeps(self, key: str, info: ListInfo) -> bool:
         """
-        Put the changing part of a pace into the journal, or take it out. Returns whether it is there.
+        Put the changing part of a `ListInfo` into the journal, or take it out. Returns whether it is there.
         """
-        entry = pace.entry
-        if not self._watch.forwards(pace_key(key), entry):
+        entry = info.entry
+        if not self._watch.forwards(info_key(key), entry):
             if entry is not None:
                 self._journal.drop(key)
             return False
-        floor = str(self._lists.floor(list_of(key), pace.floor))
-        if entry is None or (entry.job_id, entry.owner) != (pace.woken, floor) or entry.age > IDLE_SECONDS / 3:
-            self._journal.put(key, pace.woken, floor)
+        floor = str(self._lists.floor(list_of(key), info.floor))
+        if entry is None or (entry.job_id, entry.owner) != (info.woken, floor) or entry.age > IDLE_SECONDS / 3:
+            self._journal.put(key, info.woken, floor)
         return True
 
     @staticmethod
     def in_use(tables: Tables) -> Query:
-        return all_paces(tables)
+        return all_infos(tables)
 
     @staticmethod
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
         return tables.keys, WaitingLists.lock_rows([list_of(key) for key in keys])
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
-        if self._pacer is None:
+        if self._timer_set is None:
             return {}
-        return stalled_throttles(self._connection, self._tables, self._journal, self._pacer)
+        return stalled_throttles(self._connection, self._tables, self._journal, self._timer_set)
 
     @staticmethod
     def name_of(awaited: str | None) -> str | None:
@@ -178,14 +181,14 @@ class Throttles(Gate):
             return None
         is_breaker = KeyKind.BREAKER.matches(key)
         reason = "its circuit breaker has paused it" if is_breaker else "its rate limit is reached"
-        paces, moment = read_paces(self._connection, self._tables, [key], self._journal, lock=False)
-        if key not in paces:
+        infos, moment = read_infos(self._connection, self._tables, [key], self._journal, lock=False)
+        if key not in infos:
             return Blocker(reason)
-        throttle = paces[key].throttle
+        throttle = infos[key].throttle
         details = _describe(throttle, shows_keys=shows_keys)
-        planned = read_planned(self._connection, self._tables, paces, worker=None)[key]
-        if not throttle.is_per_worker and seconds_to_wait(throttle, planned, moment) >= 1:
-            at = first_permit(throttle, planned, moment)
+        next_free = read_next_free(self._connection, self._tables, infos, worker=None)[key]
+        if not throttle.is_per_worker and seconds_to_wait(throttle, next_free, moment) >= 1:
+            at = first_permit(throttle, next_free, moment)
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
         return Blocker(f"{reason}: {details}")
 

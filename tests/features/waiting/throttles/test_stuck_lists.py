@@ -42,7 +42,7 @@ def take_no_jobs(worker, monkeypatch):
 
 
 def rest_as_with_many_lists(monkeypatch):
-    monkeypatch.setattr("sqlqueue._features.waiting.throttles.pacer.Pacer.length_of_rest", lambda pacer: 2 * HOUR)
+    monkeypatch.setattr("sqlqueue._features.waiting.throttles.timers.TimerSet.stuck_interval", lambda timer_set: 2 * HOUR)
 
 
 def pass_an_hour(fleet):
@@ -165,7 +165,7 @@ def test_a_list_also_rests_while_the_journal_keeps_it(fleet, database, observer)
 
 @BOTH_RATES
 def test_a_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch, rate):
-    """That holds for the only list that rests, and for any rate of each worker."""
+    """That holds for the only list that is stuck, and for any rate of each worker."""
     if rate is RateOfEachWorker:
         rest_as_with_many_lists(monkeypatch)
     worker = fleet.deploy(rate(1, per=HOUR))
@@ -180,16 +180,16 @@ def test_a_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch,
 
 def test_lists_whose_rest_has_ended_do_not_prolong_that_of_others(fleet, monkeypatch):
     worker = park_tenants(fleet, 4)
-    pacer = worker.services.consumer.pacer
+    timer_set = worker.services.consumer.timer_set
     with monkeypatch.context() as patch:
         take_no_jobs(worker, patch)
         assert pass_an_hour(fleet) == []
-    assert pacer.length_of_rest() == 2
+    assert timer_set.stuck_interval() == 2
     assert len(fleet.work(6)) == 4
-    assert pacer.length_of_rest() == 0.5
+    assert timer_set.stuck_interval() == 0.5
 
 
-def test_a_worker_looks_at_a_resting_list_if_its_own_alarm_is_outdated(fleet, monkeypatch):
+def test_a_worker_looks_at_a_stuck_list_if_its_own_timer_is_outdated(fleet, monkeypatch):
     first = park_tenants(fleet, 1)
     Clock(fleet.queue).advance(HOUR)
     second = fleet.deploy(by_tenant())

@@ -236,7 +236,7 @@ def test_waiters_stay_parked_while_no_slot_is_free(fleet):
 
 
 @pytest.mark.parametrize("heir", ["the repair", "a worker that parks a job"])
-def test_another_worker_takes_over_the_alarm(fleet, heir):
+def test_another_worker_takes_over_the_timer(fleet, heir):
     first = fleet.deploy(hourly())
     fleet.push(*"abcd")
     fleet.work()
@@ -251,7 +251,7 @@ def test_another_worker_takes_over_the_alarm(fleet, heir):
     assert fleet.wait() == ["c"]
 
 
-def test_a_worker_takes_over_the_alarm_although_new_jobs_take_every_permit(fleet):
+def test_a_worker_takes_over_the_timer_although_new_jobs_take_every_permit(fleet):
     first = fleet.deploy(hourly())
     fleet.push("first", "waiter")
     fleet.work()
@@ -265,11 +265,11 @@ def test_a_worker_takes_over_the_alarm_although_new_jobs_take_every_permit(fleet
         assert fleet.work(4) == ["new"]
         fleet.workers[0].now += HOUR + 1
         fleet.work()
-    assert not fleet.workers[0].services.consumer.pacer.alarm_of("rate:job/").is_backup
+    assert not fleet.workers[0].services.consumer.timer_set.timer_of("rate:job/").is_standby
     assert fleet.wait(HOUR) == ["waiter"]
 
 
-def test_an_alarm_rings_again_a_second_after_its_round_has_failed(fleet, monkeypatch):
+def test_a_timer_fires_again_a_second_after_its_tick_has_failed(fleet, monkeypatch):
     def fail(*arguments):
         raise sa.exc.OperationalError("", {}, ConnectionError("the connection is lost"))
 
@@ -277,7 +277,7 @@ def test_an_alarm_rings_again_a_second_after_its_round_has_failed(fleet, monkeyp
     fleet.push("a", "b")
     fleet.work()
     with monkeypatch.context() as patch:
-        patch.setattr(Repairs, "ring", fail)
+        patch.setattr(Repairs, "tick", fail)
         assert fleet.wait() == []
     assert fleet.work(1.2) == ["b"]
 
@@ -289,7 +289,7 @@ def test_one_worker_wakes_the_waiters_for_all(fleet):
         worker.advance(0.5)
     for _ in range(3):
         assert len(fleet.wait()) == 1
-    assert sum(worker.services.consumer.pacer.alarm_of("rate:job/") is not None for worker in fleet.workers) == 1
+    assert sum(worker.services.consumer.timer_set.timer_of("rate:job/") is not None for worker in fleet.workers) == 1
     assert sum(worker.counts["released"] for worker in fleet.workers) == 11
 
 
@@ -303,7 +303,7 @@ def test_a_woken_job_is_claimed_at_once_although_searches_are_slow(fleet, monkey
 
 
 def wake_a_job_of_a_second_queue(fleet, monkeypatch, first, second):
-    """The worker with the `first` queues has the alarm, and no worker may search. Returns the jobs that start."""
+    """The worker with the `first` queues has the timer, and no worker may search. Returns the jobs that start."""
     fleet.deploy(hourly(), queues=first)
     fleet.push(*"ab", queue="low")
     assert fleet.work() == ["a"]

@@ -167,9 +167,9 @@ class PermitWorld(World):
                 checks.read_pause(self)
             audits.audit(self)
             order.check_debts(self)
-            if self._has_old_snapshot and self.tables.dialect.name == "postgresql" and not self.history.reached["pace in the journal"]:
+            if self._has_old_snapshot and self.tables.dialect.name == "postgresql" and not self.history.reached["list info in the journal"]:
                 rows = self.tables.all_of("keys")
-                self.history.reached["pace in the journal"] += any(
+                self.history.reached["list info in the journal"] += any(
                     row.key.startswith("pace:") and row.job_id == journal.FORWARDED for row in rows
                 )
 
@@ -351,7 +351,7 @@ class PermitWorld(World):
         ledger.paused_queue, ledger.steered_at = None, self.scheduler.now
 
     def _restart(self) -> None:
-        """All workers at once, so that no alarm is left."""
+        """All workers at once, so that no timer is left."""
         ledger = self.ledger
         self.scheduler.sleep(2)
         self.scheduler.note("restarts all workers")

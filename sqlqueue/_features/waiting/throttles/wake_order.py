@@ -1,8 +1,8 @@
 """
-Which waiters of a throttle would be next in a claim.
+Chooses which waiters of a throttle to wake: those that a claim would take next.
 
 A waiting list is ordered by priority and id. A claim also follows the order or the weights of its worker's queues, and
-lets fair keys take turns. Those are looked up only for a list that has had jobs of several queues or fair keys.
+serves fair keys round-robin. Those are looked up only for a list that has had jobs of several queues or fair keys.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ import sqlalchemy as sa
 from sqlqueue._database import by_ready_index, database_of
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import is_parked, waits_for
-from sqlqueue._features.waiting.waiters import waiters_in_turn
+from sqlqueue._features.waiting.waiters import waiters_round_robin
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.key_kinds import list_of
 
-from .throttle_rows import Pace
+from .throttle_rows import ListInfo
 
-__all__ = ["Precedence", "QueueOrder", "TurnsSoFar"]
+__all__ = ["QueueOrder", "RoundRobin", "WakeOrder"]
 
 MAX_SCANNED = 1000  # parked jobs of a lane, which may wait for something else
 MAX_QUEUES = 100
@@ -39,15 +39,15 @@ class QueueOrder(NamedTuple):
     weights: Mapping[str, int] = MappingProxyType({})
 
 
-class TurnsSoFar(NamedTuple):
+class RoundRobin(NamedTuple):
     fair_keys: Mapping[tuple[str, int], str] = MappingProxyType({})
-    """By queue and priority, the key that had the last turn."""
+    """By queue and priority, the fair key that was served last."""
     queues: Mapping[str, float] = MappingProxyType({})
-    """For the weighted queues that had waiters, the number of their turns divided by their weight."""
+    """For the weighted queues that had waiters, the number of woken jobs divided by their weight."""
 
 
 @dataclass(eq=False)
-class Precedence:
+class WakeOrder:
     """
     Chooses the waiters that a worker with these queues would claim next.
     """
@@ -58,28 +58,30 @@ class Precedence:
     _order: QueueOrder
     _paused: Set[str]
 
-    def choose(self, pace: Pace, first: Sequence[sa.Row[Any]], turns: TurnsSoFar) -> tuple[dict[int, int], TurnsSoFar]:
+    def choose(
+        self, info: ListInfo, first: Sequence[sa.Row[Any]], rotation: RoundRobin
+    ) -> tuple[dict[int, int], RoundRobin]:
         """
-        As many waiters as there are in `first`, which are those at the head of the list.
+        Choose as many waiters as there are in `first`, the head of the list.
 
-        Returns their priorities by their ids, in the order of their turns, and the turns after that.
+        Returns their priorities by id, in the order in which they should run, and the updated rotation.
         """
-        name = list_of(pace.throttle.key)
+        name = list_of(info.throttle.key)
         queues, weights = self._order
         preferred = first
         # A worker can only compare its own queues.
-        if pace.has_several_queues and 1 < len(queues) <= MAX_QUEUES and first[0].queue in queues:
+        if info.has_several_queues and 1 < len(queues) <= MAX_QUEUES and first[0].queue in queues:
             by_queue = self._first_by_queue(name, first)
             if weights:
-                preferred, turns = _by_weight(by_queue, weights, turns)
+                preferred, rotation = _by_weight(by_queue, weights, rotation)
             else:
                 preferred = next(iter(by_queue.values()), first)
         chosen = {row.id: row.priority for row in preferred}
-        if pace.has_several_fair_keys and preferred[0].priority == preferred[-1].priority:
-            ids, turns = self._by_fair_key(pace, preferred, turns)
+        if info.has_several_fair_keys and preferred[0].priority == preferred[-1].priority:
+            ids, rotation = self._by_fair_key(info, preferred, rotation)
             chosen = dict.fromkeys(ids, preferred[0].priority)
         others = [row for row in first if row.id not in chosen][: len(first) - len(chosen)]
-        return chosen | {row.id: row.priority for row in others}, turns
+        return chosen | {row.id: row.priority for row in others}, rotation
 
     def _first_by_queue(self, name: str, first: Sequence[sa.Row[Any]]) -> dict[str, Sequence[sa.Row[Any]]]:
         """
@@ -102,32 +104,32 @@ class Precedence:
         return found
 
     def _by_fair_key(
-        self, pace: Pace, oldest: Sequence[sa.Row[Any]], turns: TurnsSoFar
-    ) -> tuple[list[int], TurnsSoFar]:
-        name = list_of(pace.throttle.key)
+        self, info: ListInfo, oldest: Sequence[sa.Row[Any]], rotation: RoundRobin
+    ) -> tuple[list[int], RoundRobin]:
+        name = list_of(info.throttle.key)
         lane = oldest[0].queue, oldest[0].priority
-        without_key = self._lists.first_keyless(name, len(oldest), pace.floor)
-        ids, last = waiters_in_turn(
+        without_key = self._lists.first_keyless(name, len(oldest), info.floor)
+        ids, last = waiters_round_robin(
             self._connection,
             self._tables,
             name,
             [row.id for row in oldest],
             lane=lane,
-            had_turn=turns.fair_keys.get(lane),
+            last_served=rotation.fair_keys.get(lane),
             keyless=[row.id for row in without_key if (row.queue, row.priority) == lane],
         )
-        return ids, turns._replace(fair_keys={**turns.fair_keys, lane: last})
+        return ids, rotation._replace(fair_keys={**rotation.fair_keys, lane: last})
 
 
 def _by_weight(
-    by_queue: Mapping[str, Sequence[sa.Row[Any]]], weights: Mapping[str, int], turns: TurnsSoFar
-) -> tuple[Sequence[sa.Row[Any]], TurnsSoFar]:
-    # A queue that had no waiters has not saved up turns meanwhile.
-    least = min((turns.queues[queue] for queue in by_queue if queue in turns.queues), default=0.0)
-    shares = {queue: turns.queues.get(queue, least) for queue in by_queue}
+    by_queue: Mapping[str, Sequence[sa.Row[Any]]], weights: Mapping[str, int], rotation: RoundRobin
+) -> tuple[Sequence[sa.Row[Any]], RoundRobin]:
+    # A queue that had no waiters has not saved up a share meanwhile.
+    least = min((rotation.queues[queue] for queue in by_queue if queue in rotation.queues), default=0.0)
+    shares = {queue: rotation.queues.get(queue, least) for queue in by_queue}
     queue = min(shares, key=shares.__getitem__)
     shares[queue] += len(by_queue[queue]) / weights[queue]
-    return by_queue[queue], turns._replace(queues=shares)
+    return by_queue[queue], rotation._replace(queues=shares)
 
 
 @built_once

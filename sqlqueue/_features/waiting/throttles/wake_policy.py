@@ -1,0 +1,183 @@
+"""
+When the waiters of a throttle are woken, and how many. These rules read no clock and no table.
+
+Waiters are woken shortly before their permits, so the choice among them is made at the last moment. They take their
+permits themselves when they start. Some never do: middleware may skip them, their queue may be paused, or a deploy may
+have removed the limit. While permits go unused, each tick wakes more waiters than the last.
+
+But if a woken job stays unclaimed, the next one of its queue would too. Then the list is stuck, and no more are woken.
+"""
+
+from __future__ import annotations
+
+import math
+from datetime import datetime, timedelta
+from enum import Enum, auto
+from typing import NamedTuple
+
+from sqlqueue._model.deliveries.throttles import Throttle
+
+from .permits import first_permit
+from .throttle_rows import ListInfo
+
+__all__ = [
+    "MAX_WOKEN",
+    "PERMIT_TIMEOUT",
+    "STANDBY_DELAY",
+    "LastTick",
+    "TickPlan",
+    "Timing",
+    "WokenState",
+    "is_near",
+    "plan_tick",
+    "seconds_to_wait",
+]
+
+# In seconds.
+LEAD = 0.05  # jobs are woken at least so long before their first permit
+MIN_PAUSE = 0.05  # between two ticks
+MAX_TICK = 0.1  # for a slower tick jobs would be woken too early to reserve their permits
+PERMIT_TIMEOUT = 0.5  # a woken job has so long to take its permit
+STUCK_AFTER = 2.0  # about as long as the repair takes to notice that a list moves again
+STANDBY_DELAY = 0.25  # after which a worker that has parked a job checks that another worker wakes the waiters
+
+GROWTH = 4  # each tick wakes so many times more jobs while no permit is taken
+MAX_WOKEN = 500  # in one tick, for one throttle
+
+
+class WokenState(Enum):
+    """
+    What has become of the last job that was woken.
+    """
+
+    UNCLAIMED = auto()
+    UNDER_WAY = auto()
+    """It is leased, or parked for something else."""
+    ENDED = auto()
+
+
+class LastTick(NamedTuple):
+    """
+    What a worker remembers of its last tick that woke jobs.
+    """
+
+    at: float = -math.inf
+    """By its monotonic clock."""
+    permits: int = 0
+    next_free: datetime | None = None
+    """The throttle's `next_free` then. It changes with each permit."""
+    expected: datetime | None = None
+    """Its `next_free` once the woken jobs have taken their permits."""
+
+
+class Timing(NamedTuple):
+    """
+    How far ahead a worker has to act. On a slow network a job takes longer to be woken, claimed and permitted.
+    """
+
+    tick: float = 0.0
+    """The seconds that its ticks take."""
+
+    @property
+    def lead(self) -> float:
+        """
+        A tick begins so long before the first of its permits.
+        """
+        return max(LEAD, 2 * min(self.tick, MAX_TICK))
+
+    @property
+    def pause(self) -> float:
+        """
+        The least time from one tick to the next, which includes a claim.
+        """
+        return max(MIN_PAUSE, 1.5 * min(self.tick, MAX_TICK))
+
+    @property
+    def horizon(self) -> float:
+        """
+        A tick wakes jobs for the permits within this time.
+        """
+        return self.lead + self.pause
+
+    def after(self, seconds: float) -> Timing:
+        """
+        Add a tick's duration to the moving average.
+        """
+        return Timing(self.tick + (min(seconds, 2 * MAX_TICK) - self.tick) / 4)
+
+
+class TickPlan(NamedTuple):
+    permits: int
+    """For how many permits to wake jobs now."""
+    again_in: float
+    """Seconds from the start of this tick."""
+    expected: datetime | None = None
+    is_stuck: bool = False
+
+
+def seconds_to_wait(throttle: Throttle, next_free: datetime, moment: datetime) -> float:
+    """
+    The time until a throttle lets the next job start.
+    """
+    return (first_permit(throttle, next_free, moment) - moment).total_seconds()
+
+
+def is_near(throttle: Throttle, wait: float, timing: Timing) -> bool:
+    """
+    Whether it is time to wake jobs. A job cannot reserve the end of a breaker's pause.
+    """
+    return wait <= (0 if throttle.is_breaker else timing.horizon)
+
+
+def plan_tick(
+    info: ListInfo,
+    next_free: datetime,
+    moment: datetime,
+    woken: WokenState,
+    *,
+    last: LastTick,
+    now: float,
+    timing: Timing,
+) -> TickPlan:
+    """
+    Decide for how many permits a tick wakes jobs, and when the next tick comes.
+
+    Args:
+        next_free: see `permits.py`. For a breaker, the end of its pause.
+        moment: the database's time.
+        now: the worker's time.
+    """
+    throttle = info.throttle
+    wait = seconds_to_wait(throttle, next_free, moment)
+    is_due = is_near(throttle, wait, timing)
+    if not is_due and not info.is_outdated:
+        return TickPlan(permits=0, again_in=wait if throttle.is_breaker else wait - timing.lead)
+    since = now - last.at
+    if woken is WokenState.UNCLAIMED and not info.has_several_queues:  # no slot is free, for any of the waiters
+        return TickPlan(
+            permits=0, again_in=min(max(since / GROWTH, MIN_PAUSE), PERMIT_TIMEOUT), is_stuck=since > STUCK_AFTER
+        )
+    if throttle.is_breaker and is_due:
+        return TickPlan(MAX_WOKEN, MIN_PAUSE)
+
+    plan = TickPlan(1, PERMIT_TIMEOUT)
+    if is_due:
+        are_on_their_way = woken is not WokenState.ENDED and since < timing.horizon
+        start = max(next_free, last.expected) if are_on_their_way and last.expected else next_free
+        plan = _for_next_permits(throttle, max(start, moment), moment, timing)
+    if next_free != last.next_free:
+        return plan
+    # No permit has been taken since the last tick.
+    if woken is not WokenState.ENDED and since < PERMIT_TIMEOUT:
+        return TickPlan(permits=0, again_in=MIN_PAUSE)
+    return TickPlan(min(max(plan.permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
+
+
+def _for_next_permits(throttle: Throttle, next_free: datetime, moment: datetime, timing: Timing) -> TickPlan:
+    within_horizon = (moment + timedelta(seconds=timing.horizon) - next_free) // throttle.interval + throttle.burst
+    permits = min(max(within_horizon, 0), MAX_WOKEN)
+    expected = next_free + permits * throttle.interval
+    # At a slow rate, check soon that the permit was taken, instead of waiting for the next permit.
+    is_slow = throttle.interval.total_seconds() > timing.horizon
+    following = 0.0 if is_slow else seconds_to_wait(throttle, expected, moment)
+    return TickPlan(permits, max(following - timing.lead, MIN_PAUSE), expected)
