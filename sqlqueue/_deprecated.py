@@ -76,7 +76,7 @@ class QueueNames:
             "_database.is_configured", "queue.configure(), which may be repeated with the same database"
         )
         source = _Moved("_database.source", "the engine or URL that you gave the queue")
-        session_factory = _Moved("_database.session_factory", "queue.begin()")
+        session_factory = _Moved("_database.sessions.factory", "queue.begin()")
         consumer = _Moved("_database", "queue.claim() and queue.close()")
         store = _Moved("_database.store", "sqlqueue.middleware")
         listeners = _Moved("_listeners", "queue.on() and queue.off()")
@@ -86,11 +86,11 @@ class QueueNames:
 
         @_replaced_by("queue.begin()")
         def new_session(self, kind: type[Session] = Session) -> Any:
-            return self._database.new_session(kind)
+            return self._database.sessions.new_session(kind)
 
         @_replaced_by("queue.begin() and session.connection()")
         def new_connection(self) -> Any:
-            return self._database.new_connection()
+            return self._database.sessions.new_connection()
 
         @_replaced_by("job.options(unique=True).bind(…).key")
         def arguments_key(self, name: str, payload: str, /) -> Any:

@@ -33,7 +33,7 @@ NO_NAMED_LOCKS = Note(
 def examine_sessions(database: QueueDatabase) -> Iterator[tuple[str, str]]:
     if not database_of(database.engine.dialect).locks_rows:
         return
-    engines = {database.factory_engine(is_async=is_async) or database.engine for is_async in (False, True)}
+    engines = {database.sessions.factory_engine(is_async=is_async) or database.engine for is_async in (False, True)}
     found = set()
     driver_error = database.engine.dialect.loaded_dbapi.Error
     for engine in engines:

@@ -17,7 +17,8 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
-from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.queue_sessions import is_async_instance
 from sqlqueue._model.jobs.job import BoundJob, Pushable, Pushed
 from sqlqueue._model.jobs.workflows import Workflow, shards_in, with_shard
 from sqlqueue._model.runs.context import current_run

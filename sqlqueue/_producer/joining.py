@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.patches.sessions import calling_before_end, replacing_begin
-from sqlqueue._database.queue_database import is_async_instance
+from sqlqueue._database.queue_sessions import is_async_instance
 from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
 

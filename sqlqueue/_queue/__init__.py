@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Self
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 
-from sqlqueue._database.queue_database import QueueDatabase, SessionFactory
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.queue_sessions import SessionFactory
 from sqlqueue._database.schema import build_tables
 from sqlqueue._deprecated import QueueNames
 from sqlqueue._model.arguments.encryption import Keyring
@@ -274,7 +275,7 @@ class Queue(
         self._registry.keyring = keyring
         if current_session is not None:
             self._pusher.enqueuer.current_session = current_session
-        sources = (self._pusher.enqueuer.current_session, self._database.session_factory)
+        sources = (self._pusher.enqueuer.current_session, self._database.sessions.factory)
         self._registry.scoped_sessions = scoped_among(*sources)
 
     @property

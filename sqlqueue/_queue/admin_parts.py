@@ -4,6 +4,9 @@ The parts of a queue that a push does not need. They are imported and built on f
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeVar
+
 import sqlalchemy as sa
 
 from sqlqueue._admin.batches import Batches
@@ -14,7 +17,6 @@ from sqlqueue._admin.finished_jobs import FinishedJobs
 from sqlqueue._admin.reports import Reports
 from sqlqueue._admin.results import Results
 from sqlqueue._consumer.deliveries import Deliveries
-from sqlqueue._database.joined_database import JoinedDatabase
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.telemetry.event_bus import Listeners
@@ -23,6 +25,8 @@ from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue._schedules.schedules import Schedules
 
 __all__ = ["AdminParts", "JoinedReports"]
+
+T = TypeVar("T")
 
 
 class AdminParts:
@@ -55,6 +59,19 @@ class JoinedReports:
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, connection: sa.Connection) -> None:
-        joined = JoinedDatabase(database, connection)
+        joined = _JoinedDatabase(database, connection)
         self.reports: Reports = Reports(joined, registry)
         self.results: Results = Results(joined, registry)
+
+
+class _JoinedDatabase(QueueDatabase):
+    """
+    A queue's database that reads on the caller's connection, and so sees what the caller has not committed.
+    """
+
+    def __init__(self, database: QueueDatabase, connection: sa.Connection) -> None:
+        super().__init__(database.tables, database.sessions.factory, database.shard)
+        self._connection = connection
+
+    def read(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
+        return operation(self._connection)

@@ -34,9 +34,9 @@ class SessionMethods(HasParts):
                 send_receipt.push(session, 42)
             ```
         """
-        made = self._database.new_session()
+        made = self._database.sessions.new_session()
         zope.refuse_managed(made)
-        with made as session, self._database.pin(session), session.begin():
+        with made as session, self._database.sessions.pin(session), session.begin():
             yield session
 
     @asynccontextmanager
@@ -49,8 +49,8 @@ class SessionMethods(HasParts):
         """
         from sqlalchemy.ext.asyncio import AsyncSession
 
-        async with await self._database.new_async_session(AsyncSession) as session:
-            with await self._database.pin_async(session):
+        async with await self._database.sessions.new_async_session(AsyncSession) as session:
+            with await self._database.sessions.pin_async(session):
                 async with session.begin():
                     yield session
 

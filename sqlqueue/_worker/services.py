@@ -227,7 +227,7 @@ class Services:
             UnusableDatabase: it cannot be reached in time, or cannot be used.
         """
         parts = self._parts
-        parts.database.start_watching()
+        parts.database.sessions.start_watching()
         began = self._clock()
         self.has_started = start_up(
             self._settings,

@@ -418,8 +418,8 @@ def check_jobs(worker: Worker) -> None:
     registry = parts.registry
     registry.load()
     for database in [parts_of(shard).database for shard in parts.shards.values()] or [parts.database]:
-        check_sessions(registry.jobs(worker.queues), database)
-        check_async_jobs(registry.async_jobs(worker.queues), database)
+        check_sessions(registry.jobs(worker.queues), database.sessions)
+        check_async_jobs(registry.async_jobs(worker.queues), database.sessions)
     check_named_shards(registry, parts_of(parts.root).schedules, parts.database.shards)
 
 

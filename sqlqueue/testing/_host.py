@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._execution.async_handlers.blocking_calls import BlockingCalls
 from sqlqueue._execution.async_handlers.greenlets import GREENLET_CALLS, await_only, can_await
 from sqlqueue._execution.async_handlers.lifespan import Lifespan
@@ -127,10 +128,10 @@ class KitHost(WorkerHost):
         completion = complete if self.store else lambda _: None
         return run_in_session(database, run, kind, work_or_die, completion, open_session=self._open_session)
 
-    def _open_session(self, database: QueueDatabase, kind: SessionType) -> HandlerSession:
+    def _open_session(self, sessions: QueueSessions, kind: SessionType) -> HandlerSession:
         if self.test_connection is None:
-            return open_within_share(database, kind)
-        return open_joined(self.test_connection, database, kind)
+            return open_within_share(sessions, kind)
+        return open_joined(self.test_connection, sessions, kind)
 
 
 async def _in_task(work: Coroutine[Any, Any, None]) -> None:

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 from sqlqueue._database.connections.sessions import is_sharded, pinned
 from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
 from sqlqueue._database.patches.session_scopes import registered
-from sqlqueue._database.queue_database import QueueDatabase, is_async_instance
+from sqlqueue._database.queue_sessions import QueueSessions, is_async_instance
 from sqlqueue._execution.transactions.handler_sessions import (
     HandlerSession,
     SessionType,
@@ -26,7 +26,7 @@ from sqlqueue.errors import NotTransactional
 __all__ = ["open_joined"]
 
 
-def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType) -> HandlerSession:
+def open_joined(outer: sa.Connection, sessions: QueueSessions, kind: SessionType) -> HandlerSession:
     """
     Open a handler's session on the test's connection, where each of its transactions is a savepoint.
 
@@ -35,18 +35,18 @@ def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType
     """
     with ExitStack() as scope:
         open_session = _open_async if is_async_type(kind) else _open
-        opened = open_session(outer, kind, database.session_factory, scope)
+        opened = open_session(outer, kind, sessions.factory, scope)
         session = opened.sync
         scope.callback(session.close)
         assert isinstance(session, Session)
-        if database.shard is not None:
-            scope.enter_context(pinned(session, database.shard, engine=None))
+        if sessions.shard is not None:
+            scope.enter_context(pinned(session, sessions.shard, engine=None))
             if is_sharded(session):
-                session.bind_shard(database.shard, outer)  # type: ignore[attr-defined]
+                session.bind_shard(sessions.shard, outer)  # type: ignore[attr-defined]
         sa.event.listen(session, "after_begin", _note_savepoint)
         if not session.in_transaction():
             session.begin()  # not every session begins by itself
-        bind_arguments = {"shard_id": database.shard} if is_sharded(session) else None
+        bind_arguments = {"shard_id": sessions.shard} if is_sharded(session) else None
         if session.connection(bind_arguments=bind_arguments) is not outer:
             raise NotTransactional(
                 "the session of a transactional handler is not on the connection that its queue is drained on: "

@@ -37,10 +37,9 @@ class TargetDatabase(QueueDatabase):
     """
 
     def __init__(self, database: QueueDatabase, on: Engine | sa.Connection | None) -> None:
-        super().__init__(database.tables, database.session_factory)
+        super().__init__(database.tables, database.sessions.factory, database.shard)
         self._own = database
         self._on = on
-        self.shard = database.shard
         self.store = KeyStore(self.tables, self.read, self.write)
         self.joined: sa.Connection | None = on if isinstance(on, sa.Connection) else None
         """The test's own connection. Transactional handlers work on it too."""

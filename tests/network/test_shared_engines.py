@@ -92,7 +92,7 @@ def test_a_process_that_is_forked_while_a_worker_starts_can_start_its_own(queue,
         return {}
 
     monkeypatch.setattr("sqlqueue._database.connections.watching.copies_of", pause)
-    (starting := threading.Thread(target=own_database(queue).start_watching)).start()
+    (starting := threading.Thread(target=own_database(queue).sessions.start_watching)).start()
     assert is_installing.wait(PATIENCE)
     child = Child(lambda: work_off(Queue(sa.create_engine(database.url))), tmp_path)
     has_forked.set()

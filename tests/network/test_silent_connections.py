@@ -315,7 +315,7 @@ def test_the_first_connection_of_a_session_factory_is_marked(queue, network, acc
 @pytest.mark.drivers({"postgresql": ["psycopg", "async asyncpg"], "mysql": [], "mariadb": ["pymysql"]})
 def test_a_listener_of_the_pool_that_gets_no_answer_costs_no_attempt(queue, network, driver, event):
     far, attempts, cuts = queue_through(network, driver), [], []
-    engine = own_database(far).session_factory().bind.sync_engine if driver.startswith("async") else own_database(far).source
+    engine = own_database(far).sessions.factory().bind.sync_engine if driver.startswith("async") else own_database(far).source
 
     @sa.event.listens_for(engine, event)
     def choose_tenant(connection, *_):
@@ -332,7 +332,7 @@ def test_a_listener_of_the_pool_that_gets_no_answer_costs_no_attempt(queue, netw
 def test_a_new_connection_of_the_queues_may_fall_silent_before_its_first_job(queue, network, driver):
     far, attempts, cuts = queue_through(network, driver), [], []
 
-    @sa.event.listens_for(own_database(far).new_session().bind, "connect", insert=True, once=True)
+    @sa.event.listens_for(own_database(far).sessions.new_session().bind, "connect", insert=True, once=True)
     def cut_it(connection, record):
         cuts.append(swallow(network, connection))
 

@@ -64,6 +64,7 @@ from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqli
 from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.patches import keeping, pools
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
+from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
 from sqlqueue._database.versions import has_v2, has_v3, has_v4
 from sqlqueue._driver import insert as store_jobs
@@ -233,6 +234,7 @@ __all__ = [
     "PushOptions",
     "Quarantine",
     "QueueDatabase",
+    "QueueSessions",
     "QueueShares",
     "RateOfEachWorker",
     "Registry",

@@ -36,7 +36,7 @@ def plain(engine: Engine, observer: Engine, database: Database, queue: Queue) ->
     plain = Queue(make_url(database.url).set(username=USER, password="plain"))
     yield plain
     plain.close()
-    plain._database.new_session().get_bind().engine.dispose()
+    plain._database.sessions.new_session().get_bind().engine.dispose()
     administrator.drop_user()
 
 

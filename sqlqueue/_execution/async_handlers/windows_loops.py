@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue.errors import NotConfigured
 
@@ -40,11 +41,11 @@ def check_host_loop(loop: asyncio.AbstractEventLoop, database: QueueDatabase, re
         raise NotConfigured(f"{WRONG_LOOP}: {FOR_APPLICATION}")
 
 
-def check_loop(database: QueueDatabase) -> None:
+def check_loop(sessions: QueueSessions) -> None:
     """
     Raise `NotConfigured` if a session cannot be opened on the running loop. psycopg's error would pass for an outage.
     """
-    if _is_proactor(asyncio.get_running_loop()) and database.async_driver(is_in_use=True) == "psycopg":
+    if _is_proactor(asyncio.get_running_loop()) and sessions.async_driver(is_in_use=True) == "psycopg":
         remedy = FOR_WORKER if has_separate_pools() else FOR_APPLICATION  # only the worker's own loop has those
         raise NotConfigured(f"{WRONG_LOOP}: {remedy}")
 
@@ -56,7 +57,7 @@ def _new_loop(database: QueueDatabase, registry: Registry) -> asyncio.AbstractEv
 def _uses_psycopg(database: QueueDatabase, registry: Registry) -> bool:
     databases = database.shards.values() if database.has_shards else [database]
     is_in_use = _takes_sessions(registry)
-    return any(one.async_driver(is_in_use=is_in_use) == "psycopg" for one in databases)
+    return any(one.sessions.async_driver(is_in_use=is_in_use) == "psycopg" for one in databases)
 
 
 def _takes_sessions(registry: Registry) -> bool:

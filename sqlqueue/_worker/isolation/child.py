@@ -51,7 +51,7 @@ def serve(
     link = WorkerLink(channel, app.database.store)
     link.shard = app.database.shard
     link.worker = process.worker
-    app.database.start_watching()
+    app.database.sessions.start_watching()
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()

@@ -77,7 +77,7 @@ def run(queue: Queue, handler: Callable[..., object], *, kind: Any = None, facto
     decorate(name="tested", **({"max_attempts": 2, "backoff": Fixed(3600)} | options))(handler)
     push(queue, "tested")
     if factory is not None:
-        queue._database.session_factory = factory
+        queue._database.sessions.factory = factory
     return work_off(queue, concurrency=1).counts
 
 
@@ -250,7 +250,7 @@ def test_a_queue_with_a_url_makes_an_engine_of_its_own(queue: Queue, database: D
     with_url = Queue(database.url)
     assert run(with_url, write_once) == {"done": 1}
     assert effects() == ["written"]
-    with_url._database.new_session().get_bind().engine.dispose()
+    with_url._database.sessions.new_session().get_bind().engine.dispose()
     with_url.close()
 
 
@@ -463,7 +463,7 @@ def test_a_job_that_is_not_ours_before_it_starts_does_not_run_where_its_row_is_l
     queue.job(name="tested", max_attempts=3, backoff=Fixed(0))(handler)
     push(queue, "tested")
     after_a_conflict(queue)
-    queue._database.session_factory = factory
+    queue._database.sessions.factory = factory
     worker = Worker(queue)
     assert worker.run_once()
     assert worker.summary is not None
@@ -870,7 +870,7 @@ def test_a_duplicate_does_not_wait_for_the_handler_but_its_end_may_wait_for_the_
 
 def test_a_pool_that_is_smaller_than_the_concurrency_makes_them_wait(queue: Queue, database: Database, effects: Any) -> None:
     small = sa.create_engine(database.url, pool_size=1, max_overflow=0)
-    queue._database.session_factory = sessionmaker(small)
+    queue._database.sessions.factory = sessionmaker(small)
 
     @queue.job(name="tested")
     def handler(session: Session, number: int) -> None:
@@ -885,7 +885,7 @@ def test_a_pool_that_is_smaller_than_the_concurrency_makes_them_wait(queue: Queu
 
 def test_the_pool_of_a_queue_with_a_url_keeps_a_connection_for_each_slot(database: Database) -> None:
     with_url = Queue(database.url)
-    engine = with_url._database.new_session().get_bind().engine
+    engine = with_url._database.sessions.new_session().get_bind().engine
     opened: list[object] = []
     sa.event.listen(engine, "connect", lambda connection, record: opened.append(connection))
     for _ in range(2):
@@ -902,7 +902,7 @@ def test_a_job_for_which_there_is_no_connection_is_put_back_and_keeps_its_attemp
     small = sa.create_engine(database.url, pool_size=1, max_overflow=0, pool_timeout=0.05)
     queue.job(name="tested", max_attempts=1)(write_once)
     push(queue, "tested")
-    queue._database.session_factory = sessionmaker(small)
+    queue._database.sessions.factory = sessionmaker(small)
     with small.connect():
         assert work_off(queue, max_jobs=1).counts == {"retrying": 1}
     assert jobs(observer, queue)[0]["attempts"] == 0

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from tests.support.internals import RETURNED, AsyncJobs, BlockingCalls, HandlerRun, Outcome, QueueDatabase
+from tests.support.internals import RETURNED, AsyncJobs, BlockingCalls, HandlerRun, Outcome, QueueSessions
 from tests.support.simulation.scheduler import Scheduler, Thread
 
 CLOSING_TURNS = 1000
@@ -35,12 +35,12 @@ def simulate_async_jobs(patch: pytest.MonkeyPatch, scheduler: Scheduler) -> None
         return outcomes[0] if outcomes else RETURNED
 
     patch.setattr(AsyncJobs, "run_and_wait", run_and_wait)
-    patch.setattr(QueueDatabase, "new_async_session", _session_on_sync_driver)
+    patch.setattr(QueueSessions, "new_async_session", _session_on_sync_driver)
 
 
-async def _session_on_sync_driver(database: QueueDatabase, kind: type[AsyncSession]) -> AsyncSession:
+async def _session_on_sync_driver(sessions: QueueSessions, kind: type[AsyncSession]) -> AsyncSession:
     """An async driver would answer in real time."""
-    return kind(sync_session_class=lambda **options: database.new_session())
+    return kind(sync_session_class=lambda **options: sessions.new_session())
 
 
 class _NumberedTask(asyncio.Task):

@@ -41,7 +41,7 @@ def take_no_jobs(worker, monkeypatch):
     monkeypatch.setattr(worker.services.consumer.finder, "held_queues", lambda: {"bulk"})
 
 
-def rest_as_with_many_lists(monkeypatch):
+def poll_as_with_many_stuck_lists(monkeypatch):
     monkeypatch.setattr("sqlqueue._features.waiting.throttles.timers.TimerSet.stuck_interval", lambda timer_set: 2 * HOUR)
 
 
@@ -133,7 +133,7 @@ def test_a_long_repair_lets_other_maintenance_in(fleet, monkeypatch):
     assert len(fleet.queue.find(state="pending")) == 5
 
 
-# --- the end of a rest
+# --- stuck lists that move again
 
 
 @BOTH_RATES
@@ -149,7 +149,7 @@ def test_waiters_go_on_within_seconds_after_a_long_pause(fleet, rate):
 
 
 @pytest.mark.databases("postgresql")
-def test_a_list_also_rests_while_the_journal_keeps_it(fleet, database, observer):
+def test_a_list_also_gets_stuck_while_the_journal_keeps_it(fleet, database, observer):
     worker = fleet.deploy(RateLimited(1, per=20))
     worker.stalled.add("maintenance")
     with old_snapshot(database.url):
@@ -167,7 +167,7 @@ def test_a_list_also_rests_while_the_journal_keeps_it(fleet, database, observer)
 def test_a_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch, rate):
     """That holds for the only list that is stuck, and for any rate of each worker."""
     if rate is RateOfEachWorker:
-        rest_as_with_many_lists(monkeypatch)
+        poll_as_with_many_stuck_lists(monkeypatch)
     worker = fleet.deploy(rate(1, per=HOUR))
     fleet.push(*"abc", queue="bulk")
     fleet.work()
@@ -178,7 +178,7 @@ def test_a_list_needs_no_repair_after_a_long_wait_for_a_slot(fleet, monkeypatch,
     assert fleet.work(0.6) == ["c"]
 
 
-def test_lists_whose_rest_has_ended_do_not_prolong_that_of_others(fleet, monkeypatch):
+def test_lists_that_move_again_do_not_prolong_the_interval_of_stuck_ones(fleet, monkeypatch):
     worker = park_tenants(fleet, 4)
     timer_set = worker.services.consumer.timer_set
     with monkeypatch.context() as patch:
@@ -205,7 +205,7 @@ def test_an_urgent_waiter_does_not_rest_behind_a_job_that_gets_no_slot(fleet, mo
 
     worker = park_tenants(fleet, 1)
     take_only_urgent_jobs(worker)
-    rest_as_with_many_lists(monkeypatch)
+    poll_as_with_many_stuck_lists(monkeypatch)
     assert fleet.wait() + fleet.work(5) == []
     fleet.push("tenant0", "tenant0", queue="bulk", priority=1)
     assert fleet.work(4) == ["tenant0"]
