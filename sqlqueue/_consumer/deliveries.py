@@ -22,9 +22,9 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import LEAVING
 from sqlqueue._model.deliveries.outcomes import DONE, Outcome, Status, fail_if_too_late
 from sqlqueue._model.deliveries.report import NO_REPORT, RunReport
-from sqlqueue._model.faults import RESOURCE_BACKOFF, judge_undecrypted
 from sqlqueue._model.jobs.options import check_integer, check_queue_name
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.retry_or_fail import RESOURCE_BACKOFF, judge_undecrypted
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.telemetry.event_bus import Listeners
 from sqlqueue._model.text.failure import NOT_RECORDED, Failure

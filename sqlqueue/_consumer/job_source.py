@@ -28,13 +28,13 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.event_bus import Listeners
 
 from .claims import Claim
+from .crash_recovery import quarantine_of
 from .finding.finder import Finder
 from .finding.search import Search
 from .lanes import Lane, first_due
 from .outcome_writer import OutcomeWriter
 from .repairs import Repairs
 from .requests import ClaimRequest
-from .row_verdicts import quarantine_of
 
 __all__ = ["JobSource"]
 

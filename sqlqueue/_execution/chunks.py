@@ -18,9 +18,9 @@ from sqlqueue._model.arguments.serialization import RESERVED, from_json
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.findings import Fault
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, fail_if_too_late
-from sqlqueue._model.faults import RETRY_DELAY, count_free_retry, fault_of, retry_for_free
 from sqlqueue._model.jobs.chunked import significant_headers
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.retry_or_fail import RETRY_DELAY, count_free_retry, fault_of, retry_for_free
 from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.text.failure import Reason, one_line

@@ -27,9 +27,9 @@ from sqlqueue._model.deliveries.outcomes import (
     cause_of,
     fail_if_too_late,
 )
-from sqlqueue._model.faults import retry_for_free, use_attempt
 from sqlqueue._model.jobs.options import HandlerOptions
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.retry_or_fail import retry_for_free, use_attempt
 from sqlqueue._model.runs.halting import Halted
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.held_job import HeldJob

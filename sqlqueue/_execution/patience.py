@@ -10,7 +10,7 @@ from sqlalchemy.exc import OperationalError
 
 from sqlqueue._database import ErrorKind, kind_of
 from sqlqueue._database.errors import is_busy_database
-from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.held_job import CANCELLED
 

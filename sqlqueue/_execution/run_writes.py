@@ -15,7 +15,7 @@ from sqlqueue._database.errors import is_lack_of_connection
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.own_row import update_row
 from sqlqueue._model.deliveries.outcomes import Release
-from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._model.runs.halting import Halted, halt
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import chain

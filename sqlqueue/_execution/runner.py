@@ -21,7 +21,7 @@ from sqlalchemy import Pool, event
 from sqlqueue._database.connections.invalidation import release_locks
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, cause_of
 from sqlqueue._model.deliveries.own_headers import CHECKPOINT
-from sqlqueue._model.faults import SETUP_RETRY_DELAY, count_free_retry
+from sqlqueue._model.retry_or_fail import SETUP_RETRY_DELAY, count_free_retry
 from sqlqueue._model.runs.collaborators import BlockingCaller
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.telemetry.tracing import REPORT_SECONDS

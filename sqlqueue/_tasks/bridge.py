@@ -19,10 +19,10 @@ from sqlqueue._lifecycle.notices import NOTICE_NAMES, notice_of
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.arguments.task_payloads import StoredTask, task_entry, write_task
 from sqlqueue._model.deliveries.outcomes import Resent, Rewrite, Status
-from sqlqueue._model.faults import RETRY_DELAY
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.options import PushOptions, check_shard_name, read_options
 from sqlqueue._model.jobs.tasks import Library, Task, may_shift_arguments
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.session_types import AnySession
 from sqlqueue._model.text.wording import type_name

@@ -16,7 +16,7 @@ from kombu.utils import json as kombu_json
 from celery import Celery, Task
 from sqlqueue._model.arguments.task_payloads import StoredTask
 from sqlqueue._model.deliveries.outcomes import Release
-from sqlqueue._model.faults import RETRY_DELAY
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._tasks.text import not_json, unparse
 

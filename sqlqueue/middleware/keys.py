@@ -14,10 +14,10 @@ from sqlqueue._database import DATABASE_ERRORS, kind_of
 from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE, start
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.faults import RETRY_DELAY
 from sqlqueue._model.jobs.options import Key, check_key
 from sqlqueue._model.key_kinds import shared_key
 from sqlqueue._model.logs import log
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue._model.runs.middleware import Around

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Outcome
-from sqlqueue._model.faults import refuse, wait_for_broker, wait_or_fail
+from sqlqueue._model.retry_or_fail import refuse, wait_for_broker, wait_or_fail
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.text.failure import one_line
 

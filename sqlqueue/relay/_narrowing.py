@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
 from sqlqueue._model.deliveries.findings import Fault
-from sqlqueue._model.faults import fault_of
+from sqlqueue._model.retry_or_fail import fault_of
 
 from ._destination import Message, Receipts
 

@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 from sqlqueue._model.deliveries.outcomes import Outcome
-from sqlqueue._model.faults import wait_for_broker
 from sqlqueue._model.jobs.chunked import ItemOutcomes
+from sqlqueue._model.retry_or_fail import wait_for_broker
 from sqlqueue._model.runs.held_job import HeldJob
 
 from ._answers import redacted, sort_out, time_limited

@@ -162,7 +162,7 @@ FAULTS = {
     ),
     "a replacement does not wait": (
         "replacements",
-        "sqlqueue._lifecycle.unique_jobs._jobs_to_wait_for",
+        "sqlqueue._lifecycle.debouncing.jobs_to_wait_for",
         lambda *arguments: (),
         "U1 .* starts",
     ),

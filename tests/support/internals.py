@@ -26,6 +26,7 @@ from sqlqueue._admin.storage.step_sweeps import StepSweeps
 from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.crash_recovery import Quarantine, quarantine_of
 from sqlqueue._consumer.finding import fairness, finder, search
 from sqlqueue._consumer.finding.fairness import FairLane
 from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
@@ -35,7 +36,7 @@ from sqlqueue._consumer.lanes import Lane
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
-from sqlqueue._consumer.row_verdicts import Quarantine, judge, quarantine_of
+from sqlqueue._consumer.row_checks import judge
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (
@@ -97,7 +98,7 @@ from sqlqueue._features.workflows import nesting
 from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
-from sqlqueue._model import faults
+from sqlqueue._model import retry_or_fail
 from sqlqueue._model.arguments import serialization as _serialization
 from sqlqueue._model.arguments.encryption import Keyring
 from sqlqueue._model.arguments.json_codecs import JSON
@@ -292,7 +293,6 @@ __all__ = [
     "failed_jobs",
     "failing",
     "fairness",
-    "faults",
     "find_limits",
     "finder",
     "fleet_policy",
@@ -351,6 +351,7 @@ __all__ = [
     "renewing",
     "report_cache",
     "request_stop",
+    "retry_or_fail",
     "revocation_key",
     "revoke",
     "run_of",

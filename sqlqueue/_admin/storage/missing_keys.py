@@ -14,7 +14,7 @@ from sqlqueue._consumer.lanes import find_lanes, in_lane
 from sqlqueue._database import by_ready_index
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import wait_mark, waits_for
-from sqlqueue._model.faults import MISSING_KEY
+from sqlqueue._model.retry_or_fail import MISSING_KEY
 
 from .reencryption import encrypted_columns
 

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 from typing import TypeAlias
 
-from sqlqueue._model.faults import SETUP_RETRY_DELAY
 from sqlqueue._model.logs import log
+from sqlqueue._model.retry_or_fail import SETUP_RETRY_DELAY
 
 __all__ = ["Lifespan", "LifespanFactory"]
 

@@ -19,8 +19,8 @@ from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
 from sqlqueue._model.deliveries.findings import EXCUSED, Fault
 from sqlqueue._model.deliveries.outcomes import Release, Retry, cause_of
-from sqlqueue._model.faults import blame
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.retry_or_fail import blame
 from sqlqueue._model.runs.collaborators import BlockingCaller
 from sqlqueue._model.runs.halting import Halted, fail_job, halt
 from sqlqueue._model.runs.handler_run import HandlerRun

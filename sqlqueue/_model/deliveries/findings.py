@@ -1,5 +1,5 @@
 """
-The kinds of faults, and what failed runs have shown about a job. `faults.py` decides by them.
+The kinds of faults, and what failed runs have shown about a job. `retry_or_fail.py` decides by them.
 """
 
 from __future__ import annotations

@@ -14,9 +14,9 @@ from typing import cast
 from sqlqueue._execution.runner import Application
 from sqlqueue._execution.transactions.transactional import was_committed
 from sqlqueue._model.deliveries.outcomes import COMMITTED, DONE, Outcome
-from sqlqueue._model.faults import use_attempt
 from sqlqueue._model.jobs.tasks import Task
 from sqlqueue._model.logs import log
+from sqlqueue._model.retry_or_fail import use_attempt
 from sqlqueue._model.runs.handler_run import Host
 from sqlqueue._model.runs.held_job import CANCELLED, HeldJob, Progress
 from sqlqueue._model.text.failure import Failure, Reason

@@ -8,8 +8,8 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Set
 
+from sqlqueue._consumer.crash_recovery import Quarantine, quarantine_of
 from sqlqueue._consumer.requests import KeyLoad
-from sqlqueue._consumer.row_verdicts import Quarantine, quarantine_of
 from sqlqueue._driver.claim import ClaimedRow
 from sqlqueue._features.finished.statistics import Tally
 from sqlqueue._model.deliveries.outcomes import Outcome, Status

@@ -12,8 +12,8 @@ from sqlqueue._database import DATABASE_ERRORS, first_line
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._lifecycle.start_marks import mark_all, mark_each
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
-from sqlqueue._model.faults import RETRY_DELAY
 from sqlqueue._model.logs import log
+from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._model.runs.held_job import HeldJob
 
 __all__ = ["StartMarker"]

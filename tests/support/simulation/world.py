@@ -17,7 +17,16 @@ from typing import Any
 import pytest
 
 from sqlqueue import Fixed
-from tests.support.internals import database_of, faults, journal, relay_sender, relay_throttle, shorten_lock_waits, snapshots, transactions
+from tests.support.internals import (
+    database_of,
+    journal,
+    relay_sender,
+    relay_throttle,
+    retry_or_fail,
+    shorten_lock_waits,
+    snapshots,
+    transactions,
+)
 from tests.support.simulation import audits, commits, keys, locks, tasks
 from tests.support.simulation.application import Application
 from tests.support.simulation.faults import FAULTS
@@ -147,8 +156,10 @@ class World:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._features.waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
-        patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
-        patch.setattr(faults, "RESOURCE_BACKOFF", Fixed(BACKOFF))
+        patch.setattr(
+            retry_or_fail, "CONFLICT_BACKOFF", partial(retry_or_fail.CONFLICT_BACKOFF, random=Random(self.random.random()).random)
+        )
+        patch.setattr(retry_or_fail, "RESOURCE_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
         patch.setattr(snapshots, "BUSY_USES", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())

@@ -1,13 +1,12 @@
 """
-Decides whether a leased row runs, fails or has to wait.
+Checks each leased row for damage, used attempts, its deadline and the quarantine, and makes a delivery of it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime, timedelta
-from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
@@ -21,9 +20,10 @@ from sqlqueue._model.deliveries.own_headers import STEPS, take_own_headers
 from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue.errors import ArgumentError
 
+from .crash_recovery import Quarantine, worker_lost
 from .lanes import Lane
 
-__all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
+__all__ = ["checked_headers", "judge"]
 
 
 UNKNOWN_WORKER = "an unknown worker"
@@ -40,28 +40,6 @@ ORDINARY_ROW = {
 }
 HEADERS_TO_CHAINED = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("chained") + 1)
 ORDINARY_VALUES = tuple(ORDINARY_ROW[column] for column in ClaimedRow._fields[HEADERS_TO_CHAINED])
-
-
-class Quarantine(IntEnum):
-    """
-    Which abandoned jobs run in this process. Their last worker died, perhaps because of one of them.
-
-    A job on its last attempt must not fail because of another one, so it runs beside no other abandoned job.
-    """
-
-    NONE = 0
-    ABANDONED = 1
-    LAST_ATTEMPT = 2
-
-
-def quarantine_of(deliveries: Iterable[Delivery]) -> Quarantine:
-    """
-    Tell which abandoned jobs are among these deliveries.
-    """
-    abandoned = [delivery.last_attempt for delivery in deliveries if delivery.reclaimed_from is not None]
-    if any(abandoned):
-        return Quarantine.LAST_ATTEMPT
-    return Quarantine.ABANDONED if abandoned else Quarantine.NONE
 
 
 def judge(
@@ -121,9 +99,7 @@ def judge(
 def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) -> Failure | None:
     used = row.attempts >= row.max_attempts
     if row.lease_end is not None and (used or row.name in never_rerun):
-        why = f" of {row.max_attempts}" if used else ", and this job is configured not to run again after that"
-        message = f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}"
-        return Failure.from_text(message, Reason.WORKER_LOST)
+        return worker_lost(row)
     if used:
         return Failure.from_text(f"all {row.max_attempts} attempts are used", Reason.MAX_ATTEMPTS_EXCEEDED)
     if row.deadline is not None and in_utc(row.deadline) <= now:

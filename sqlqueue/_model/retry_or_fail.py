@@ -1,7 +1,8 @@
 """
-Whose fault a failed run was, and what that costs the job. Single jobs, chunks and relays all decide it here.
+Decides whether a job whose run has failed is retried or fails permanently, when, and whether that uses an attempt.
 
-The code that catches an error classifies it, by its error code or by where it occurred. Nothing here reads its text.
+That depends on whose fault it was. The code that catches an error classifies it, by its error code or by where it
+occurred. Nothing here reads its text. Single jobs, chunks and relays all come here.
 """
 
 from __future__ import annotations
