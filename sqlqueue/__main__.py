@@ -27,7 +27,7 @@ def main() -> None:
     program = _load()
 
     if _is_worker():
-        from ._worker.process.lingering import exiting_in_time
+        from ._worker.process.forced_exit import exiting_in_time
 
         with exiting_in_time():
             program(obj={"owns_process": True})

@@ -74,7 +74,7 @@ def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_
     """
     Admit the jobs that wait for no other job, without a transaction.
 
-    Admits nothing if there may be a backlog in which fair keys or weighted queues have to take turns.
+    Admits nothing if there may be a backlog in which fair keys or weighted queues have to share the claims.
     """
     deliveries = [job.delivery for job in candidates]
     if is_full and request.limit > 1 and deliveries and (deliveries[0].fair_key is not None or request.weights):

@@ -13,7 +13,7 @@ from functools import partial
 
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.waiting.locked_keys import LockedKeys
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.throttles.timers import TimerSet
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.grace import Grace, no_grace

@@ -21,7 +21,7 @@ from sqlqueue._features.waiting.admission import Admission, Flushed
 from sqlqueue._features.waiting.gate import Key
 from sqlqueue._features.waiting.gates import GATES, stalled_keys
 from sqlqueue._features.waiting.locked_keys import BATCH, LockedKeys
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.throttles.timers import MAX_PER_TICK, TimerSet
 from sqlqueue._features.workflows.counts import unfolded_batches
 from sqlqueue._lifecycle.batches import fold_batch

@@ -19,7 +19,7 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._driver.claim import undo_lease
 from sqlqueue._features.waiting.gates import rivals_of
 from sqlqueue._features.waiting.holds import start_hold
-from sqlqueue._features.waiting.releases import WITHOUT_HOLDS, has_worker_of
+from sqlqueue._features.waiting.older_workers import WITHOUT_HOLDS, has_worker_of
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.delivery import Delivery
 

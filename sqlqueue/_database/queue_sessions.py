@@ -21,7 +21,7 @@ from .connections import zope
 from .connections.async_engines import OwnAsyncEngines
 from .connections.forks import OwnEngine
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
-from .connections.silence import SilenceWatch
+from .connections.silent_network import SilenceWatch
 from .connections.watching import watch_jobs
 from .schema import Tables
 

@@ -102,7 +102,7 @@ def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[s
     Wake one idle worker for each of these queues at the commit, where workers poll rarely.
 
     Args:
-        are_due: False if the jobs are due later. Then all idle workers learn in their turns when that is.
+        are_due: False if the jobs are due later. Then all idle workers learn at their next poll when that is.
     """
     if queues and database_of(connection.dialect).wakes_by_push(connection):
         values = {"queues": sorted(set(queues)), "channel": channel_of(connection, tables)}

@@ -3,7 +3,7 @@ From one delivery to one outcome, in three steps:
 
 1. Prepare: find the job, restore its arguments, and wrap its handler in middleware (`handler_call.py`).
 2. Call it. If it returns, the job is done.
-3. Otherwise judge what it has raised (`judging.py`).
+3. Otherwise judge what it has raised (`exception_outcomes.py`).
 
 `run_delivery` does this in the caller's thread, and `run_delivery_async` does it for an async job on an event loop.
 """
@@ -31,8 +31,8 @@ from .async_handlers.event_loop import HandlerLoop, is_cancelled_with_host
 from .async_handlers.greenlets import greenlet_spawn
 from .async_handlers.lifespan import Lifespan
 from .checkpoints import load_cursor
+from .exception_outcomes import judge
 from .handler_call import Application, HandlerCall
-from .judging import judge
 from .time_limits.timeouts import Timeouts
 from .transactions.transactional import InSession, run_in_session
 

@@ -26,7 +26,7 @@ from sqlqueue._model.runs.held_job import CANCELLED
 from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue.errors import ArgumentError, LockTimeout
 
-from .notices import NOTICE_NAMES
+from .task_notices import NOTICE_NAMES
 from .transition import Transition
 
 __all__ = ["Cancelled", "cancel_job", "cancel_jobs", "clear_jobs", "ending_of", "reading"]

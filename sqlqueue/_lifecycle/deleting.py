@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of
-from sqlqueue._database.dialects.turnstile import note_locked
+from sqlqueue._database.dialects.unique_key_mutex import note_locked
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import is_unstarted
 from sqlqueue._features.unique.freeing import FreedKeys

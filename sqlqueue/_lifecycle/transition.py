@@ -23,7 +23,7 @@ from sqlqueue._features.unique.freeing import FreedKeys, free_keys, return_keys
 from sqlqueue._features.waiting.admission import Admission
 from sqlqueue._features.waiting.gate import Key, gated
 from sqlqueue._features.waiting.locked_keys import LockedKeys
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.throttles.timers import Timer
 from sqlqueue._features.workflows.chains import read_chains
 from sqlqueue._features.workflows.counts import count_endings
@@ -36,8 +36,8 @@ from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.text.failure import Failure, Reason
 
 from .enqueue import enqueue
-from .notices import notice_jobs
 from .on_failure import failure_jobs
+from .task_notices import notice_jobs
 
 __all__ = ["FollowUp", "Transition", "needs_row"]
 

@@ -19,7 +19,7 @@ HEARTBEAT_SECONDS = 10.0
 """The mean time between two heartbeats. With jitter they are at most 12.5 seconds apart."""
 
 OVERDUE = 13.0
-"""It has missed a heartbeat. Notifications stop naming it, idle workers give it no turn, and others watch it."""
+"""It has missed a heartbeat. Notifications stop naming it, idle workers give it no time slice, and others watch it."""
 
 WATCHED_FOR = 15.0
 """How long others watch an overdue worker. After an outage all heartbeats are old, and each needs time for the next."""

@@ -74,8 +74,8 @@ def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Seq
     stamp = cache(datetime.isoformat)
     for firing in firings:
         firing.skips = firing.plan.skips
-    for turn in range(max((len(firing.plan.times) for firing in firings), default=0)):
-        due = [(firing, firing.plan.times[turn]) for firing in firings if turn < len(firing.plan.times)]
+    for index in range(max((len(firing.plan.times) for firing in firings), default=0)):
+        due = [(firing, firing.plan.times[index]) for firing in firings if index < len(firing.plan.times)]
         unfinished = _unfinished(connection, tables, [firing.last for firing, _ in due if not firing.overlap])
         jobs = []
         for firing, time in due:

@@ -14,8 +14,8 @@ from functools import partial
 from typing import Any, TypeVar, cast
 
 from sqlqueue._database import DATABASE_ERRORS, database_of, kind_of
-from sqlqueue._execution.patience import Patience
-from sqlqueue._lifecycle.notices import NOTICE_NAMES, notice_of
+from sqlqueue._execution.write_retries import Patience
+from sqlqueue._lifecycle.task_notices import NOTICE_NAMES, notice_of
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.arguments.task_payloads import StoredTask, task_entry, write_task
 from sqlqueue._model.deliveries.outcomes import Resent, Rewrite, Status

@@ -20,8 +20,8 @@ from sqlqueue._database import database_of, in_groups, now
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_parked
 from sqlqueue._lifecycle.cancelling import ending_of, reading
-from sqlqueue._lifecycle.notices import NOTICE_NAMES
 from sqlqueue._lifecycle.revoking import REVOKED, keys_in_entry, revoked_among
+from sqlqueue._lifecycle.task_notices import NOTICE_NAMES
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.arguments.encryption import MissingKey
 from sqlqueue._model.arguments.serialization import from_json

@@ -18,7 +18,7 @@ from sqlqueue._model.stalled_logs import impatient_logging
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import UnusableDatabase
 
-from .stalls import Stalls
+from .blocked_threads import BlockedThreads
 
 __all__ = ["NOT_READY_AFTER", "OutageMonitor", "OutdatedTables"]
 
@@ -65,7 +65,7 @@ class OutageMonitor:
     def __init__(self, patience: float, clock: Callable[[], float], *, waits_for_tables: bool = False) -> None:
         self._clock = clock
         self._waits_for_tables = waits_for_tables
-        self.stalls = Stalls(clock)
+        self.blocked_threads = BlockedThreads(clock)
         self.patience = patience
         """Seconds that the database may be unreachable before the worker stops. Infinite for an embedded worker."""
         self.lacks_connections = False
@@ -91,14 +91,14 @@ class OutageMonitor:
             self._failures.pop(duty, None)
         caller = object()
         self._asking[caller] = duty, began
-        self.stalls.note_asking(is_asking=True)
+        self.blocked_threads.note_asking(is_asking=True)
         try:
             yield
         except Exception as error:
             self._note_failure(duty, began, error)
             raise
         finally:
-            self.stalls.note_asking(is_asking=False)
+            self.blocked_threads.note_asking(is_asking=False)
             del self._asking[caller]
         self._failures.pop(duty, None)
         self._answered = self._clock()
@@ -126,7 +126,7 @@ class OutageMonitor:
         for duty, began in list(self._asking.values()):
             if began < long_ago:
                 return f"it cannot {duty}: {NO_ANSWER}"
-        return self.stalls.longer_than(NOT_READY_AFTER)
+        return self.blocked_threads.longer_than(NOT_READY_AFTER)
 
     @property
     def trouble(self) -> str | None:
@@ -141,12 +141,12 @@ class OutageMonitor:
         """
         What has kept the worker from one of its duties for so long that it is not healthy.
         """
-        stalls = [(failure.since, duty, failure.reason) for duty, failure in self._current_failures().items()]
-        stalls += [(began, duty, NO_ANSWER) for duty, began in list(self._asking.values())]
-        since, duty, reason = min(stalls, default=(math.inf, "", ""))
+        problems = [(failure.since, duty, failure.reason) for duty, failure in self._current_failures().items()]
+        problems += [(began, duty, NO_ANSWER) for duty, began in list(self._asking.values())]
+        since, duty, reason = min(problems, default=(math.inf, "", ""))
         if self._clock() - since > UNHEALTHY_AFTER:
             return f"it cannot {duty}: {reason}"
-        return self.stalls.longer_than(UNHEALTHY_AFTER)
+        return self.blocked_threads.longer_than(UNHEALTHY_AFTER)
 
     def _current_failures(self) -> dict[Duty, _Failure]:
         now = self._clock()

@@ -28,7 +28,7 @@ from sqlqueue.events import WorkerStopping
 
 from .database_file import DatabaseFile
 from .idle.change_listener import ChangeListener
-from .idle.pulse import Pulse
+from .idle.status_query import StatusQuery
 from .outages import OutageMonitor
 from .pipeline.claimer import Claimer
 from .pipeline.ended_jobs import EndedJobs
@@ -43,15 +43,15 @@ from .pipeline.slots import Slots
 from .pipeline.start_marker import StartMarker
 from .policy.claiming import REACHED_MAX_JOBS
 from .policy.grace import OutageGrace
-from .policy.refusals import Refusals
+from .policy.settle_retries import Refusals
 from .settings import Environment, Settings
 from .startup import start_up
+from .upkeep.control_requests import STEER_EVERY, ControlRequests
 from .upkeep.heartbeat import Heartbeat
 from .upkeep.held_up_work import HeldUpWork
 from .upkeep.maintenance import Maintenance
 from .upkeep.periodic import Periodic, Task
 from .upkeep.repairer import REPAIR_EVERY, Repairer
-from .upkeep.steering import STEER_EVERY, Steering
 from .upkeep.vanished_workers import VanishedWorkers
 
 __all__ = ["Services"]
@@ -105,7 +105,7 @@ class Services:
         outages = OutageMonitor(patience, clock, waits_for_tables=settings.waits_for_tables)
         self.file = DatabaseFile()
         self.outages = outages
-        self.stalls = outages.stalls
+        self.blocked_threads = outages.blocked_threads
         grace = OutageGrace(settings.lease, clock, DATABASE_ERRORS)
         self._grace = grace
         consumer = Consumer(database, registry, listeners, clock, grace.seconds)
@@ -113,8 +113,8 @@ class Services:
         ended = EndedJobs(environment.new_wakeup())
         self.ended = ended
         self.listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
-        self.pulse = Pulse(settings, clock, database, parts.schedules)
-        reporter = OutcomeReporter(settings.name, listeners, in_flight, self.stalls)
+        self.status_query = StatusQuery(settings, clock, database, parts.schedules)
+        reporter = OutcomeReporter(settings.name, listeners, in_flight, self.blocked_threads)
         self.reporter = reporter
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages, grace)
@@ -142,7 +142,7 @@ class Services:
             series,
             reporter,
             outages,
-            self.stalls,
+            self.blocked_threads,
             refusals,
             ended,
             wakeup,
@@ -158,7 +158,7 @@ class Services:
             outages,
             grace,
             self.listener,
-            self.pulse,
+            self.status_query,
             self._finish,
         )
         self._make_upkeep(environment, restart or partial(self.stop, "restart"), wakeup.set)
@@ -172,15 +172,17 @@ class Services:
         # Waiting for one locked job would delay all pauses and cancellations.
         cancel = partial(Controls(database, parts.registry, consumer.repairs.follow_up).cancel, patience=0)
         has_isolated_jobs = cache(self.host.has_isolated_jobs)
-        self.controls = Steering(
-            database, self.pulse, consumer.finder, self.in_flight, restart, wake, has_isolated_jobs, cancel
+        self.controls = ControlRequests(
+            database, self.status_query, consumer.finder, self.in_flight, restart, wake, has_isolated_jobs, cancel
         )
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(database, self.in_flight, self.pulse, clock, self._grace.seconds, parts.keep_failed)
+        self.chores = Maintenance(
+            database, self.in_flight, self.status_query, clock, self._grace.seconds, parts.keep_failed
+        )
         self._row = Heartbeat(
             settings, database, parts.registry, self.in_flight, self.listener, self.outages, lambda: self.reason
         )
-        self._repairer = Repairer(consumer.repairs, self.pulse, clock, wake)
+        self._repairer = Repairer(consumer.repairs, self.status_query, clock, wake)
         held_up = HeldUpWork(
             settings.queues,
             database,
@@ -246,7 +248,7 @@ class Services:
         return self.has_started
 
     def _fire_schedules(self) -> float:
-        overview = self.pulse.overview
+        overview = self.status_query.overview
         outlook = None if overview is None else overview.schedules
         pause = self.scheduler.try_to_run(self.stopping, outlook)
         return pause + self._random() * SCHEDULE_JITTER
@@ -323,7 +325,7 @@ class Services:
 
     def sweep(self, until: float) -> None:
         """
-        Delete what has expired. A worker that lives for seconds seldom reaches the turn of these tasks.
+        Delete what has expired. A worker that lives for seconds seldom gets a time slice for these tasks.
         """
         sweeps = deque(self.chores.sweeps())
         while sweeps and time.monotonic() < until:

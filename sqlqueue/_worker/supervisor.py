@@ -92,7 +92,7 @@ class Supervisor:
         self._quota = ConnectionQuota(lambda: len(services.in_flight) <= 1, lambda: services.listener.may_connect)
         self._claiming = self._service("claim", self._claim, Urgency.JOBS)
         self._settling = self._service("settle", self._settle, Urgency.JOBS)
-        renew = services.stalls.timed("renew", services.renewer.step)
+        renew = services.blocked_threads.timed("renew", services.renewer.step)
         self._renewing = self._service("renew", partial(self._repeat, renew), Urgency.RENEWAL)
         beat = partial(self._repeat, services.heartbeat.step, then=services.deregister)
         fire = partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)
@@ -130,7 +130,7 @@ class Supervisor:
         """
         outages = self.services.outages
         # In an outage a loop may hang in a statement that is not one of its duties.
-        held_up = None if self.services.has_seen_outage else self.services.stalls.longer_than(UNHEALTHY_AFTER)
+        held_up = None if self.services.has_seen_outage else self.services.blocked_threads.longer_than(UNHEALTHY_AFTER)
         not_live = held_up or self._main.stall
         if self.reason is not None:
             return Health(self._jobs.describe_wait(self.reason), not_live)
@@ -261,13 +261,13 @@ class Supervisor:
                 for thread in self._periodic:  # not before, or two threads would fire the first schedules
                     thread.start()
                 self._is_serving = True
-                step = services.stalls.timed("claim", services.claimer.step)
+                step = services.blocked_threads.timed("claim", services.claimer.step)
                 _step_while(lambda: services.is_claiming, step, services.claimer.sleep)
 
     def _settle(self) -> None:
         settler = self.services.settler
         assert isinstance(settler.wakeup, SocketWakeup)
-        step = self.services.stalls.timed("settle", settler.step)
+        step = self.services.blocked_threads.timed("settle", settler.step)
         _step_while(lambda: not (settler.is_closed or self._closing.is_set()), step, settler.wakeup.wait)
 
     @impatient_logging()  # a stalled log must stop neither renewals nor heartbeats

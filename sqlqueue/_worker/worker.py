@@ -107,7 +107,7 @@ class Worker:
             returned to the queue, due in 5 s, and have used no attempt. Async handlers are cancelled. Without it the
             worker waits as long as they take.
         poll_max: the longest pause between two polls of empty queues, in seconds. The pauses are short after a job, and
-            end when the next known job is due. Idle workers of the same queues take turns, so each may poll less often.
+            end when the next known job is due. Idle workers of the same queues share their polls, so each needs fewer.
         notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only
             poll.
         force_listen: on PostgreSQL, listen for pushes also through a proxy that looks like a pooler. Only for one that

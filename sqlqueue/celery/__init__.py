@@ -19,10 +19,10 @@ from sqlqueue.errors import NotConfigured, OptionError, RegistrationError
 
 from ._applications import Applications
 from ._bootstep import bootstep_for
+from ._broker_or_database import Sides
 from ._control import Control, TwoSidedControl
 from ._events import drop_events
 from ._sending import Producer
-from ._sides import Sides
 
 __all__ = ["attach", "queue_of", "take_over"]
 

@@ -149,7 +149,7 @@ def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Itera
     if not forks and pool not in IN_THREADS and _has_init_receivers():
         yield "without --fork, tasks run in new processes, which inherit nothing from worker_init and celeryd_init"
     if not process.has_weights and (len(process.queues) > 1 or (not process.queues and _has_several_queues(app))):
-        yield "queues without weights do not take turns here, so a backlog in one delays the others"
+        yield "queues without weights are not served round-robin here, so a backlog in one delays the others"
 
 
 def _has_init_receivers() -> bool:

@@ -52,7 +52,7 @@ MAX_NODE_NAME = 40
 
 class HostedWorker:
     """
-    Runs a `Worker` in a thread. Its queues take turns, and it waits for its database indefinitely by default.
+    Runs a `Worker` in a thread. It serves its queues round-robin, and by default waits for its database forever.
 
     Args:
         node: the library's name for this worker, which becomes the end of ours.

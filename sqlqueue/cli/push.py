@@ -33,7 +33,9 @@ __all__ = ["push"]
 @click.option("--queue", type=QUEUE, metavar="QUEUE", help="Push to this queue instead of the job's own.")
 @click.option("--delay", type=DURATION, help="Run the job after this time, as in 90 or 5m.")
 @click.option("--unique", metavar="KEY", help="Push nothing while another job of this name has the same key.")
-@click.option("--fair-by", metavar="KEY", help="Take turns with the jobs of other keys, such as other tenants.")
+@click.option(
+    "--fair-by", metavar="KEY", help="Share the workers fairly with the jobs of other keys, such as other tenants."
+)
 @click.option("--sql", is_flag=True, callback=reserve_stdout, help="Print the SQL of this push, and push nothing.")
 @click.option("--dialect", type=choice(OFFLINE_URLS), help="With --sql: the kind of database, so that none is needed.")
 @takes_database

@@ -24,4 +24,4 @@ def _differences(broker: Broker, process: Process) -> Iterator[str]:
         if layer.forks:
             yield f"the processes that {type(layer).__name__} forks are not started here"
     if not process.has_weights and len(process.queues or broker.queues) > 1:
-        yield "queues without weights do not take turns here, so a backlog in one delays the others"
+        yield "queues without weights are not served round-robin here, so a backlog in one delays the others"

@@ -64,7 +64,7 @@ class PermitDesk:
     """
 
     def __init__(self) -> None:
-        self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
+        self._locks: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
         """One for each database, so that a shard that does not answer holds up no other."""
         self._waiting: list[_Ticket] = []
         self._refusal = _Refusal(question=None, position=(0, 0), until=-math.inf, answer=None)
@@ -79,7 +79,7 @@ class PermitDesk:
         if is_behind and job.woken_for is None and time.monotonic() < refusal.until:
             return refusal.answer
         self._waiting.append(ticket)
-        with self._turns.setdefault(store, threading.Lock()):
+        with self._locks.setdefault(store, threading.Lock()):
             if ticket in self._waiting:  # no other thread has asked for this one
                 self._ask_for_all(ticket.question, host)
         return ticket.answer

@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import partial
 
 from sqlqueue._features.waiting.limits.limits import Limits
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release

@@ -39,7 +39,7 @@ class RateLimited(Throttling):
     permit. A job that its worker holds up for 0.25 s after it has got a permit is released.
 
     A job waits in its slot for a permit that comes in a moment. Other jobs are parked, and each permit goes to the one
-    that would be next anyway: by queue and priority, then by turns of fair keys, then in the order of their pushes.
+    that would be next anyway: by queue and priority, then round-robin by fair key, then in the order of their pushes.
 
     Rate limits that stand next to each other in the middleware give a job all their permits at once, or none.
 
@@ -82,7 +82,7 @@ class RateLimited(Throttling):
         Yields the seconds until the job may start.
 
         Raises:
-            Release: its turn is not soon.
+            Release: no permit comes soon.
         """
         inner = list(dropwhile(lambda layer: layer is not self, job.layers))
         is_layer = bool(inner)  # other middleware or the handler may also call it, and needs a permit each time

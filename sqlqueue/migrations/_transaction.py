@@ -31,7 +31,7 @@ IS_LOCKED = """
 
 def is_under_lock(op: Any) -> bool:
     """
-    Whether replicas seem to take turns under a lock.
+    Whether replicas seem to migrate one after another, under a lock.
 
     A commit may end it, and a concurrent build deadlocks with those who wait for it.
     """

@@ -17,10 +17,10 @@ from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
+from ._bisecting import send_narrowing
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._kafka_settings import producer_settings
-from ._narrowing import send_narrowing
 from ._topics import Topics
 
 __all__ = ["Kafka"]

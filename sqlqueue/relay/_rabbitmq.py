@@ -22,9 +22,9 @@ from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
+from ._bisecting import send_narrowing
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
 from ._destination import Message, Publisher, Receipts
-from ._narrowing import send_narrowing
 from ._pool import Blocked
 from ._topics import Topics
 

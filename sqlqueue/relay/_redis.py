@@ -14,9 +14,9 @@ from urllib.parse import parse_qs, urlsplit
 from sqlqueue._model.jobs.options import check_integer
 from sqlqueue._model.text.url_objects import URLText, unwrap_url
 
+from ._bisecting import send_narrowing
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts
-from ._narrowing import send_narrowing
 from ._topics import Topics
 
 __all__ = ["RedisStreams"]

@@ -13,9 +13,9 @@ from sqlqueue._model.retry_or_fail import wait_for_broker
 from sqlqueue._model.runs.held_job import HeldJob
 
 from ._answers import redacted, sort_out, time_limited
+from ._backpressure import Backpressure
 from ._destination import Destination, Message, Receipts
 from ._pool import PublisherPool
-from ._throttle import Throttle
 
 __all__ = ["Sender"]
 
@@ -35,14 +35,14 @@ class Sender:
         self.supports_tombstones: bool = getattr(destination, "supports_tombstones", False) is True
         self._size = size
         self._pool = PublisherPool(destination)
-        self._throttle = Throttle(name, connections, backoff)
+        self._backpressure = Backpressure(name, connections, backoff)
 
     @property
     def is_holding(self) -> bool:
-        return self.captured is None and self._throttle.is_holding
+        return self.captured is None and self._backpressure.is_holding
 
     def shorten_pause(self, seconds: float, /) -> None:
-        self._throttle.shorten_pause(seconds)
+        self._backpressure.shorten_pause(seconds)
 
     def close(self) -> None:
         self._pool.close()
@@ -58,24 +58,24 @@ class Sender:
         if (captured := self.captured) is not None:
             captured.extend(messages)
             return ItemOutcomes()
-        with self._throttle.turn():
+        with self._backpressure.admit():
             began = time.monotonic()
             receipts = Receipts()
-            was_down = self._throttle.is_down
+            was_down = self._backpressure.is_down
             error = self._publish(messages, receipts)
             outcomes, waiting = sort_out(messages, receipts)
             if receipts.fail_after:
                 waiting_jobs = {message: jobs[message] for message in waiting}
-                outcomes |= time_limited(waiting_jobs, receipts, uptime=self._throttle.uptime)
+                outcomes |= time_limited(waiting_jobs, receipts, uptime=self._backpressure.uptime)
                 for message in waiting:
                     if message in receipts.fail_after and outcomes[message].failure is None:
-                        self._throttle.warn(redacted(receipts.postponed[message]), is_down=False)
+                        self._backpressure.warn(redacted(receipts.postponed[message]), is_down=False)
                         break
             left = {message: jobs[message] for message in waiting if message not in outcomes}
             if left:
                 made_progress = len(left) < len(messages)
                 reasons = (receipts.postponed[message] for message in left if message in receipts.postponed)
-                delay = self._throttle.failed(
+                delay = self._backpressure.failed(
                     redacted(error or next(reasons, "the destination did not confirm them")),
                     began=began,
                     is_down=error is not None,
@@ -84,7 +84,7 @@ class Sender:
                 )
                 outcomes |= _released(left, delay, has_raised=error is not None, after_probe=was_down and made_progress)
             else:
-                self._throttle.succeeded()
+                self._backpressure.succeeded()
         return ItemOutcomes((index, outcomes[message]) for index, message in enumerate(messages) if message in outcomes)
 
     def _publish(self, messages: Sequence[Message], receipts: Receipts) -> str | None:
@@ -102,7 +102,7 @@ class Sender:
             with self._pool.borrow() as publisher:
                 # A frozen broker may store every try once it wakes up. Probing with one message keeps those duplicates
                 # few.
-                if self._throttle.is_down:
+                if self._backpressure.is_down:
                     probe, *messages = messages
                     publisher.send([probe], receipts)
                     if probe not in receipts:

@@ -17,9 +17,9 @@ from typing import Any
 from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue.errors import OptionError
 
+from ._bisecting import send_narrowing
 from ._clients import TOPIC_WAIT, check_timeout, import_client, one_per_key, unanswered
 from ._destination import Message, Publisher, Receipts
-from ._narrowing import send_narrowing
 from ._topics import Topics
 
 __all__ = ["SQS"]

@@ -56,7 +56,7 @@ from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
 from tests.chaos.operators import FOLLOW_UP, Operator
 from tests.support.encryption import key
-from tests.support.internals import ErrorKind, OutcomeWriter, is_failover, keeping, kind_of, maintenance, run_of, tables_of
+from tests.support.internals import ErrorKind, OutcomeWriter, connection_reuse, is_failover, kind_of, maintenance, run_of, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
     with contextlib.suppress(ImportError):
@@ -371,7 +371,7 @@ def work(role: Role) -> int:
     note_unanswered_claims(journal)
     maintenance.CLEAN_EVERY = 3.0  # workers find what dead ones have left, many times in a storm
     if role.may_die:  # or transactional jobs would be too far apart to pass a connection on
-        keeping.PING_AFTER_IDLE = 5.0
+        connection_reuse.PING_AFTER_IDLE = 5.0
     number = int(role.name.rpartition("-")[2])
     if role.is_serial and number % 4:
         for name, seconds in PATIENCE.items():

@@ -31,8 +31,8 @@ MAX_LATENESS = 0.04
 STARTS_A_SECOND = 100
 MAX_OWN_QUEUES = 100
 """The workers of a larger fleet share their connections."""
-CAUSES = ("pulse", "polls", "heartbeats", "history", "sweeps", "jobs")
-CAUSE_OF_TASK = {"steering": "pulse", "schedules": "pulse", "heartbeat": "heartbeats", "dead workers": "heartbeats"}
+CAUSES = ("status_query", "polls", "heartbeats", "history", "sweeps", "jobs")
+CAUSE_OF_TASK = {"steering": "status_query", "schedules": "status_query", "heartbeat": "heartbeats", "dead workers": "heartbeats"}
 """Other periodic tasks are sweeps."""
 
 

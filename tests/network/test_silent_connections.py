@@ -17,7 +17,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
-from tests.support.internals import keeping, local_address, own_database, server_sessions, silence, sockets, watch_quickly
+from tests.support.internals import connection_reuse, local_address, own_database, server_sessions, silent_network, sockets, watch_quickly
 from tests.support.network import COMMIT
 from tests.support.process_list import running_beside
 from tests.support.row_locks import is_locked
@@ -202,7 +202,7 @@ def test_an_answer_that_waits_for_a_blocked_event_loop_is_no_silence(queue, netw
 
 
 def test_a_statement_on_a_kept_connection_has_a_deadline(network, monkeypatch, caplog):
-    monkeypatch.setattr(keeping, "PING_AFTER_IDLE", 3600)
+    monkeypatch.setattr(connection_reuse, "PING_AFTER_IDLE", 3600)
     with queue_through(network, "url") as far:
         send = partial(own_database(far).write, lambda connection: connection.exec_driver_sql("SELECT 4711").scalar(), autocommit=True)
         send()
@@ -366,7 +366,7 @@ def test_a_handler_may_send_for_as_long_as_the_server_does_not_read(queue, datab
 
 @pytest.mark.databases("postgresql")
 def test_a_request_that_is_never_confirmed_ends_although_the_server_cannot_be_asked(queue, database, network, monkeypatch, caplog):
-    monkeypatch.setattr(silence, "MAX_RETRANSMISSIONS", 2)
+    monkeypatch.setattr(silent_network, "MAX_RETRANSMISSIONS", 2)
     engine, attempts = sa.create_engine(network.url), []
     far = watch_quickly(Queue(database.url, session_factory=sessionmaker(engine)))
 
@@ -428,7 +428,7 @@ def silent_wait(far):
     """A wait on a connection that sends nothing, which only the server's verdict can end."""
     with own_database(far).engine.connect() as connection, ExitStack() as waiting:
         waiting.enter_context(own_database(far).deadline(connection))
-        silence.own_wait.get().deadline = math.inf
+        silent_network.own_wait.get().deadline = math.inf
         yield connection, waiting.close
 
 
@@ -442,8 +442,10 @@ def test_a_verdict_that_is_out_of_date_closes_no_connection(queue, database, mon
         gate.pass_through()
         return server_sessions.Activity.ABSENT if len(inquiries) == 1 else server_sessions.Activity.WORKING
 
-    monkeypatch.setattr(silence, "activity_of", activity_of)
-    monkeypatch.setattr(silence.PendingIO, "count", lambda wait: inquiries or (wait.has_moved(), setattr(wait, "ticks", silence.ASK_AFTER)))
+    monkeypatch.setattr(silent_network, "activity_of", activity_of)
+    monkeypatch.setattr(
+        silent_network.PendingIO, "count", lambda wait: inquiries or (wait.has_moved(), setattr(wait, "ticks", silent_network.ASK_AFTER))
+    )
     with watch_quickly(Queue(database.url)) as far, silent_wait(far) as (connection, end_wait):
         gate.await_arrivals()
         end_wait() if meanwhile == "the wait ends" else connection.scalar(sa.select(1))
@@ -472,5 +474,5 @@ def test_the_server_is_asked_again_after_no_thread_could_be_started_for_it(queue
 def test_a_deadline_does_not_close_a_connection_that_is_back_in_the_pool(queue, database):
     with Queue(database.url) as far, own_database(far).deadline():
         with own_database(far).engine.connect():
-            assert silence.own_wait.get().dbapi_connection is not None
-        assert silence.own_wait.get().dbapi_connection is None
+            assert silent_network.own_wait.get().dbapi_connection is not None
+        assert silent_network.own_wait.get().dbapi_connection is None

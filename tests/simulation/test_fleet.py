@@ -196,7 +196,11 @@ LISTENER = change_listener.ChangeListener
 PLANTED = {
     "a full claim wakes nobody": ((LISTENER, "wake_others", lambda *arguments: None), check_burst, "a burst has not filled"),
     "only the named worker polls": ((poll_policy.PollPolicy, "hear", deaf_to_others), with_seeds, "had a free slot"),
-    "a round is too long": ((fleet_policy.Place, "round_seconds", lambda place, turn: turn * place.size), with_seeds, "had a free slot"),
+    "a round is too long": (
+        (fleet_policy.Place, "cycle_seconds", lambda place, longest: longest * place.size),
+        with_seeds,
+        "had a free slot",
+    ),
     "a full worker stays idle": (
         (claim_policy.ClaimPolicy, "_idle_until", lambda *arguments, is_full: math.inf),
         partial(check_last_idle_worker, fault="full"),
@@ -207,8 +211,8 @@ PLANTED = {
         partial(check_last_idle_worker, fault="stopping"),
         "the median wait",
     ),
-    "turns are ignored": (
-        (fleet_policy.Place, "earliest_poll", lambda place, wanted, turn=None: wanted),
+    "time slices are ignored": (
+        (fleet_policy.Place, "earliest_poll", lambda place, wanted, longest=None: wanted),
         check_like_one_worker,
         "the fleet has polled",
     ),
@@ -219,8 +223,8 @@ PLANTED = {
         "the median wait|had a free slot",
     ),
     "the first worker is always named": (("sqlqueue._database.dialects.notifications.GOLDEN_STEP", 0), check_spread, "the workers run"),
-    "every worker sweeps": ((fleet_policy.Place, "has_had_turn", lambda *arguments: True), check_sweeps, "the sweep of"),
-    "no worker sweeps": ((fleet_policy.Place, "has_had_turn", lambda place, *arguments: place.size == 1), check_sweeps, "the sweep of"),
+    "every worker sweeps": ((fleet_policy.Place, "has_had_slice", lambda *arguments: True), check_sweeps, "the sweep of"),
+    "no worker sweeps": ((fleet_policy.Place, "has_had_slice", lambda place, *arguments: place.size == 1), check_sweeps, "the sweep of"),
 }
 """What is replaced, the check that has to notice it, and its message."""
 

@@ -10,7 +10,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.internals import FairLane, keeping, search
+from tests.support.internals import FairLane, connection_reuse, search
 from tests.support.simulation.workloads import WORKLOADS
 from tests.support.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TAIL, TASK_SEEDS, first_of
 
@@ -83,14 +83,14 @@ def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
 @pytest.mark.release_only
 @pytest.mark.databases("postgresql")
 def test_the_checks_notice_when_two_jobs_share_a_kept_connection(simulate, monkeypatch):
-    take_kept = keeping.KeepingPool.take_kept
+    take_kept = connection_reuse.KeepingPool.take_kept
 
     def share_between_jobs(pool, terms, **options):
         if options:  # one of the worker's own transactions
             return take_kept(pool, terms, **options)
         return pool._kept[-1][0] if pool._kept else None
 
-    monkeypatch.setattr(keeping.KeepingPool, "take_kept", share_between_jobs)
+    monkeypatch.setattr(connection_reuse.KeepingPool, "take_kept", share_between_jobs)
     with pytest.raises(AssertionError, match=r"^two running handlers share a connection"):  # noqa: PT012
         for seed in SEEDS["postgresql"]:
             simulate(seed)

@@ -138,7 +138,7 @@ FAULTS = {
     "a timeout passes for a signal": ("sqlqueue._features.steps.signals.TIMED_OUT", "sent", "D2"),
     "clear removes started jobs": ("sqlqueue._lifecycle.cancelling.is_unstarted", lambda jobs: jobs.c.reserved_until.is_(None), "I1"),
     "steps outlive their job": ("sqlqueue._lifecycle.transition.delete_steps", lambda *arguments: None, "I6"),
-    "steps outlive a forgotten job": ("sqlqueue._lifecycle.retries.delete_steps", lambda *arguments: None, "I6"),
+    "steps outlive a forgotten job": ("sqlqueue._lifecycle.failed_job_retries.delete_steps", lambda *arguments: None, "I6"),
     "a key stays waited for": ("sqlqueue._features.steps.records.forget_waits", lambda *arguments: None, "I6"),
     "the count of failures starts over": ("sqlqueue._execution.steps.retries.failures_in", lambda backoff: 0, "D1"),
     "a backoff is skipped": ("sqlqueue._execution.steps.retries.StepRetries.end_backoff", lambda *arguments: None, "I4"),

@@ -24,12 +24,11 @@ from sqlqueue._admin.storage.pruning import prune_keys
 from sqlqueue._admin.storage.reencryption import reencrypt
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
 from sqlqueue._consumer import job_source, lanes, outcome_writer
-from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.crash_recovery import Quarantine, quarantine_of
 from sqlqueue._consumer.finding import fairness, finder, search
 from sqlqueue._consumer.finding.fairness import FairLane
-from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
+from sqlqueue._consumer.finding.round_robin import Contender, QueueShares, share_out
 from sqlqueue._consumer.held_leases import renew_leases
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.lanes import Lane
@@ -37,6 +36,7 @@ from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.row_checks import judge
+from sqlqueue._consumer.search_budget import Budget
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (
@@ -58,12 +58,12 @@ from sqlqueue._database import (
     sockets,
 )
 from sqlqueue._database import Database as ServerKind
-from sqlqueue._database.connections import engines, forks, quota, silence, transactions, watching
+from sqlqueue._database.connections import engines, forks, quota, silent_network, transactions, watching
 from sqlqueue._database.connections import engines as database_engines
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
-from sqlqueue._database.patches import keeping, pools
+from sqlqueue._database.patches import connection_reuse, pools
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
@@ -87,7 +87,7 @@ from sqlqueue._features.steps.records import end_waits_now
 from sqlqueue._features.unique import freeing as unique_keys
 from sqlqueue._features.unique.freeing import LONGEST_AGO, start
 from sqlqueue._features.unique.taking import UNTIL_STARTED
-from sqlqueue._features.waiting import journal, snapshots
+from sqlqueue._features.waiting import journal, old_snapshots
 from sqlqueue._features.waiting.gates import GATES, open_gate
 from sqlqueue._features.waiting.limits.limits import Limits
 from sqlqueue._features.waiting.throttles import ticks, wake_policy
@@ -158,7 +158,7 @@ from sqlqueue._worker.process.memory import memory_in_use
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment
 from sqlqueue._worker.supervisor import Supervisor
-from sqlqueue._worker.upkeep import maintenance, steering
+from sqlqueue._worker.upkeep import control_requests, maintenance
 from sqlqueue._worker.upkeep.periodic import Periodic, Task
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
 from sqlqueue._worker.worker import check_jobs, request_stop, settings_of
@@ -167,9 +167,9 @@ from sqlqueue.middleware import _asking as asking
 from sqlqueue.middleware.rate_limit import RateOfEachWorker
 from sqlqueue.migrations import _locking as migration_locking
 from sqlqueue.migrations._create_all import POSTGRESQL_STORAGE
+from sqlqueue.relay import _backpressure as relay_backpressure
 from sqlqueue.relay import _sender as relay_sender
-from sqlqueue.relay import _throttle as relay_throttle
-from sqlqueue.relay._narrowing import send_narrowing
+from sqlqueue.relay._bisecting import send_narrowing
 
 __all__ = [
     "ABANDONED",
@@ -277,10 +277,12 @@ __all__ = [
     "claim_policy",
     "clean_text",
     "complete_in_handler",
+    "connection_reuse",
     "consumer_engine",
     "consumer_of",
     "consumer_url",
     "context_with",
+    "control_requests",
     "cron_rule",
     "cursors",
     "database_engines",
@@ -311,7 +313,6 @@ __all__ = [
     "job_source",
     "journal",
     "judge",
-    "keeping",
     "kind_of",
     "lanes",
     "lease_policy",
@@ -328,6 +329,7 @@ __all__ = [
     "nesting",
     "note_exception",
     "now",
+    "old_snapshots",
     "on_pool_wait",
     "one_line",
     "outage_clock",
@@ -345,8 +347,8 @@ __all__ = [
     "read_pause",
     "register_worker",
     "registry_of",
+    "relay_backpressure",
     "relay_sender",
-    "relay_throttle",
     "renew_leases",
     "renewing",
     "report_cache",
@@ -368,11 +370,9 @@ __all__ = [
     "share_out",
     "shorten_lock_waits",
     "shutdown_policy",
-    "silence",
-    "snapshots",
+    "silent_network",
     "sockets",
     "start",
-    "steering",
     "store_jobs",
     "supervisor_for",
     "supervisor_of",
@@ -608,10 +608,10 @@ def waiting_step_records():
     return sum(len(recorder._waiting) for recorder in step_recorder._recorders.values())
 
 
-def set_turnstile_wait(monkeypatch: pytest.MonkeyPatch, seconds: int, *, with_keys: int) -> None:
+def set_key_mutex_wait(monkeypatch: pytest.MonkeyPatch, seconds: int, *, with_keys: int) -> None:
     """Let a push on InnoDB wait so long for another one that is taking the same unique key."""
-    monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT", seconds)
-    monkeypatch.setattr("sqlqueue._database.dialects.turnstile.MAX_WAIT_WITH_KEYS", with_keys)
+    monkeypatch.setattr("sqlqueue._database.dialects.unique_key_mutex.MAX_WAIT", seconds)
+    monkeypatch.setattr("sqlqueue._database.dialects.unique_key_mutex.MAX_WAIT_WITH_KEYS", with_keys)
 
 
 def on_worker_start(monkeypatch: pytest.MonkeyPatch, action: Callable[[Worker], object]) -> None:

@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import sqlalchemy as sa
 
-from tests.support.internals import consumer_of, journal, postgresql, snapshots, tables_of
+from tests.support.internals import consumer_of, journal, old_snapshots, postgresql, tables_of
 
 NO_SNAPSHOT = postgresql.PostgreSQL, "oldest_snapshot", lambda *arguments: (2**62, 2**62)
 """A patch. On a shared server any other test's open write counts as a snapshot. `test_journal_rules.py` lets a real one end."""
@@ -22,7 +22,7 @@ def old_snapshot(url):
         report.exec_driver_sql("SELECT 1")
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.exec_driver_sql(
-                f"DO $$ BEGIN FOR n IN 0..{snapshots.MIN_XID_AGE} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+                f"DO $$ BEGIN FOR n IN 0..{old_snapshots.MIN_XID_AGE} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
             )
         yield
 

@@ -160,7 +160,7 @@ class TestOurOwnWorker:
             ({"worker_concurrency": 1}, "worker_concurrency has no effect"),
             ({"worker_max_tasks_per_child": 100}, "worker_max_tasks_per_child has no effect"),
             ({"worker_log_format": "%(message)s"}, "worker_log_format has no effect"),
-            ({"task_routes": {"mail.*": "mail"}}, "do not take turns"),
+            ({"task_routes": {"mail.*": "mail"}}, "are not served round-robin"),
         ],
     )
     def test_it_names_each_difference_and_the_cure(self, app, queue, caplog, settings, words):

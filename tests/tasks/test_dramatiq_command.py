@@ -298,7 +298,7 @@ def test_sqlqueue_work_runs_actors_in_forked_children_and_names_its_differences(
         assert pid != main.pid
     forks, turns = (line for line in shop.read().splitlines() if "«dramatiq MODULE»" in line)
     assert "Hooks forks are not started" in forks
-    assert "do not take turns" in turns
+    assert "are not served round-robin" in turns
 
 
 def test_a_sender_imports_neither_the_worker_nor_click(shop):

@@ -161,4 +161,4 @@ def test_our_own_worker_says_when_queues_do_not_take_turns(start, broker, queue,
     broker.declare_queue("a")
     broker.declare_queue("b")
     work_off_in_threads(queue, queues=queues)
-    assert ("do not take turns" in caplog.text) == warns
+    assert ("are not served round-robin" in caplog.text) == warns

@@ -159,7 +159,7 @@ def test_a_slow_server_gets_no_more_connections_than_the_budget(queue, database,
 @pytest.mark.databases("postgresql")
 def test_plain_jobs_run_while_housekeeping_waits_for_locked_tables(queue, database, monkeypatch):
     monkeypatch.setattr("sqlqueue._worker.upkeep.maintenance.PRUNE_EVERY", 0.1)
-    monkeypatch.setattr("sqlqueue._worker.idle.pulse.VALID_FOR", 0)  # so that the scheduler reads its own tables
+    monkeypatch.setattr("sqlqueue._worker.idle.status_query.VALID_FOR", 0)  # so that the scheduler reads its own tables
     queue.job(name="job")(lambda: None)
     tables = tables_of(queue)
     names = ", ".join(table.name for table in (tables.history, tables.finished, tables.schedules, tables.stored_schedules))

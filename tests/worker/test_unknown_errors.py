@@ -91,7 +91,7 @@ class Recording:
         self.worker = SteppedWorker(queue, lease=60, concurrency=1, is_embedded=True)
         self._queue = queue
         monkeypatch.setattr("sqlqueue._execution.steps.history.time", self)
-        monkeypatch.setattr("sqlqueue._execution.patience.time", self)
+        monkeypatch.setattr("sqlqueue._execution.write_retries.time", self)
 
     def monotonic(self):
         return self.worker.now

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
 from sqlqueue._database.schema import Tables
-from sqlqueue._lifecycle.retries import failed_since
+from sqlqueue._lifecycle.failed_job_retries import failed_since
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.deliveries.own_headers import without_own_headers
 from sqlqueue._model.text.failure import Reason

@@ -21,7 +21,7 @@ from sqlqueue._features.finished.statistics import KEPT_SECONDS
 from sqlqueue._features.steps.records import delete_steps
 from sqlqueue._features.unique.freeing import LONGEST_AGO, MAX_DELETED, expired_keys
 from sqlqueue._features.unique.freeing import delete_expired as delete_expired_keys
-from sqlqueue._lifecycle.retries import forget_failed
+from sqlqueue._lifecycle.failed_job_retries import forget_failed
 
 __all__ = ["prune_failed", "prune_finished", "prune_keys", "prune_statistics"]
 

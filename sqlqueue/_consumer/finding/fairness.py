@@ -1,5 +1,5 @@
 """
-Lets the keys of a lane take turns.
+Serves the fair keys of a lane round-robin.
 
 A lane is claimed in the plain order until its rows show that it has keys, and again while only one key has due jobs.
 What is remembered here only decides the order: the plain order fills whatever the keys leave, so no job waits for it
@@ -18,10 +18,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._consumer.budget import FULL_SCAN, REGULAR, Budget
 from sqlqueue._consumer.lanes import Lane
 from sqlqueue._consumer.requests import KeyLoad
 from sqlqueue._consumer.screening import Screening
+from sqlqueue._consumer.search_budget import FULL_SCAN, REGULAR, Budget
 from sqlqueue._database import by_ready_index, database_of, now
 from sqlqueue._database.schema import EARLIEST, Query, Tables, built_once, in_utc
 from sqlqueue._driver.claim import ClaimedRow
@@ -30,14 +30,14 @@ from sqlqueue._driver.states import outside_grace
 from sqlqueue._model.jobs.stored_keys import fair_prefix
 
 from .known_lanes import LATE_COMMIT
+from .round_robin import Contender, QueueShares, share_out
 from .search_steps import SearchStep, SearchSteps
-from .shares import Contender, QueueShares, share_out
 
 __all__ = ["FairLane", "Fairness"]
 
 MAX_KEYS_PER_CLAIM = 200  # each is a branch of a UNION, except on PostgreSQL
 MAX_KEYS_PER_SEARCH = 2000
-MAX_KEYS = 10_000  # remembered for one lane. With more, each has one turn whenever the search reaches it
+MAX_KEYS = 10_000  # remembered for one lane. With more, each gets one job whenever the search reaches it
 MAX_LANES = 256
 MAX_ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
@@ -63,7 +63,7 @@ class FairLane:
     def __post_init__(self) -> None:
         self._keyless = fair_prefix(self._queue, self._priority)
         self._keys: dict[str, Position] = {}
-        """In the order of their turns."""
+        """In the order in which they are served."""
         self._last_found = ""
         """Where the next search continues, if there are more keys than one search returns."""
         self._searched: Lane | None = None
@@ -140,13 +140,13 @@ class FairLane:
         self, connection: sa.Connection, lane: Lane, wanted: ClaimFilter, load: KeyLoad, screening: Screening
     ) -> SearchSteps[list[int]]:
         """
-        Lock the first jobs of the keys in turn, yield filters for them, and add them to `load`.
+        Lock the first jobs of the next keys, yield filters for them, and add them to `load`.
 
         It stops when only one key is left.
 
-        Returns the ids of the leased rows, in the order of their turns.
+        Returns the ids of the leased rows, in the order in which they should start.
         """
-        # A key whose job the filter refuses stays next, or its turns might all fall to claims that prefetch. But
+        # A key whose job the filter refuses stays next, or it might be next only in claims that prefetch. But
         # abandoned jobs may be refused for long, and their keys would be in the way of all others.
         keeps_positions = not screening.takes_no_abandoned
         ids: list[int] = []
@@ -156,8 +156,8 @@ class FairLane:
             keys = [key for key in window if key not in exhausted][:MAX_KEYS_PER_CLAIM]
             if len(ids) == wanted.limit or not keys or not self.is_contended:
                 break
-            turns = share_out(wanted.limit - len(ids), _contenders(keys, load))
-            shares = Counter(turns)
+            picks = share_out(wanted.limit - len(ids), _contenders(keys, load))
+            shares = Counter(picks)
             locked = self._lock(connection, shares, screening.skip, screening.grace)
             by_id = replace(wanted, limit=len(locked), after=None, ids=list(locked), only_due=True)
             step = SearchStep(lane, by_id)
@@ -172,8 +172,8 @@ class FairLane:
             if keyless and self._keyless not in exhausted:
                 self._keys[self._keyless] = in_utc(keyless[-1].due), keyless[-1].id
             found = Counter(locked.values())
-            self._rotate([key for key in turns if not keeps_positions or len(lines[key]) == found[key]], shares - found)
-            ids += [lines[key].popleft().id for key in turns if lines[key]]
+            self._rotate([key for key in picks if not keeps_positions or len(lines[key]) == found[key]], shares - found)
+            ids += [lines[key].popleft().id for key in picks if lines[key]]
         return ids
 
     def _lock(self, connection: sa.Connection, wanted: Counter[str], skip: Sequence[int], grace: int) -> dict[int, str]:
@@ -196,13 +196,13 @@ class FairLane:
             locked.update(dict.fromkeys(ids, self._keyless))
         return locked
 
-    def _rotate(self, turns: Sequence[str], empty: Container[str]) -> None:
+    def _rotate(self, picks: Sequence[str], empty: Container[str]) -> None:
         """
-        Move the keys that had a turn to the end, and forget those without more jobs.
+        Move the keys that were served to the end, and forget those without more jobs.
 
         If the search has more to find, make room for those.
         """
-        for key in reversed(dict.fromkeys(reversed(turns))):
+        for key in reversed(dict.fromkeys(reversed(picks))):
             position = self._keys.pop(key, None)
             if position is not None and key not in empty and len(self._keys) < MAX_KEYS:
                 self._keys[key] = position
@@ -211,7 +211,7 @@ class FairLane:
 @dataclass(eq=False)
 class Fairness:
     """
-    Whose turn it is, for one consumer.
+    Which fair key and which weighted queue is next, for one consumer.
     """
 
     _tables: Tables

@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sqlqueue._consumer.admitting import Admitted
-from sqlqueue._consumer.budget import CHEAP_SEARCH, FULL_SCAN, Budget
 from sqlqueue._consumer.lanes import Lane, find_lanes
 from sqlqueue._consumer.requests import MAX_ROWS_PER_STATEMENT, ClaimRequest
 from sqlqueue._consumer.screening import Screening
+from sqlqueue._consumer.search_budget import CHEAP_SEARCH, FULL_SCAN, Budget
 from sqlqueue._database import database_of
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
@@ -49,7 +49,7 @@ class Plan(NamedTuple):
 
 class Finder:
     """
-    Knows the lanes of each selection of queues, whose turn it is, and which queues are closed.
+    Knows the lanes of each selection of queues, which fair key is next, and which queues are closed.
 
     Others only report events to it.
 

@@ -14,18 +14,18 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._consumer.budget import CHEAP_CLAIM, Budget
 from sqlqueue._consumer.chunking import fill_filters
 from sqlqueue._consumer.lanes import Lane
 from sqlqueue._consumer.requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
 from sqlqueue._consumer.screening import Candidate, Screening
+from sqlqueue._consumer.search_budget import CHEAP_CLAIM, Budget
 from sqlqueue._driver.claim import ClaimedRow
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 
 from .fairness import Fairness
 from .known_lanes import KnownLanes
+from .round_robin import share_out
 from .search_steps import SearchStep, SearchSteps
-from .shares import share_out
 
 __all__ = ["Search"]
 
@@ -61,8 +61,8 @@ class Search:
         """It may have leased more rows than the claim wants."""
         self._candidates = self._screening.candidates
         self._wanted = self._request.limit + self._request.prefetch + self.lookahead
-        self._took_turns = False
-        self._queue_turns: list[str] = []
+        self._has_fair_keys = False
+        self._queue_picks: list[str] = []
 
     def steps(self) -> SearchSteps[None]:
         for known, lanes in self._selections:
@@ -90,13 +90,13 @@ class Search:
         """
         The candidates in the order in which they should start.
         """
-        key = attrgetter("precedence") if self._took_turns else None
-        candidates = sorted(self._candidates, key=key)  # the sort is stable, so the keys keep their turns
+        key = attrgetter("precedence") if self._has_fair_keys else None
+        candidates = sorted(self._candidates, key=key)  # the sort is stable, so the keys keep their order
         if not self._request.weights:
             return candidates
         lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
-        in_turn = [lines[queue].popleft() for queue in self._queue_turns if lines.get(queue)]
-        return [*in_turn, *itertools.chain(*lines.values())]  # the rest fills chunks
+        by_weight = [lines[queue].popleft() for queue in self._queue_picks if lines.get(queue)]
+        return [*by_weight, *itertools.chain(*lines.values())]  # the rest fills chunks
 
     def _by_precedence(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> SearchSteps[None]:
         """
@@ -134,18 +134,18 @@ class Search:
                 break
             taken = Counter(job.delivery.queue for job in candidates)
             left = [queue._replace(load=queue.load + taken[queue.name]) for queue in contenders if queue.name in queues]
-            turns = share_out((limit if start < limit else self._wanted) - start, left)
-            for queue, count in Counter(turns).items():
+            picks = share_out((limit if start < limit else self._wanted) - start, left)
+            for queue, count in Counter(picks).items():
                 before = len(candidates)
                 queue_lanes = [lane for lane in lanes if lane.queue == queue]
                 yield from self._by_precedence(known, queue_lanes, min(before + count, self._wanted))
                 got = len(candidates) - before
                 if got < count:
                     queues.remove(queue)
-                    # Otherwise jobs that a later selection prefetches would take these turns, and start before those
+                    # Otherwise jobs that a later selection prefetches would take these picks, and start before those
                     # for the free slots.
-                    turns = _without_turns(turns, queue, keep=got)
-            self._queue_turns += turns
+                    picks = _without_picks(picks, queue, keep=got)
+            self._queue_picks += picks
 
     def _from_lane(self, known: KnownLanes, lane: Lane, total: int, ahead: int) -> SearchSteps[bool]:
         """
@@ -187,8 +187,7 @@ class Search:
 
     def _fairly(self, lane: Lane, wanted: ClaimFilter) -> SearchSteps[SearchStep]:
         """
-        Let the lane's keys take turns if it has several, and fill up in the plain order. Returns the step for the plain
-        order.
+        Serve the lane's fair keys round-robin, and fill up in the plain order. Returns the step for the plain order.
         """
         is_eager = not self._request.best_effort
         if (fair := self._fairness.contended(lane)) is not None:
@@ -205,12 +204,12 @@ class Search:
                 return step
             fair = self._fairness.of(lane)
         start = len(self._candidates)
-        self._took_turns = True
-        in_turn = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
-        position = {id: number for number, id in enumerate(in_turn)}
-        by_turn = sorted((position[job.id], job) for job in self._candidates[start:])
-        self._candidates[start:] = [job for _, job in by_turn]
-        step = SearchStep(lane, replace(wanted, limit=wanted.limit - len(in_turn)))
+        self._has_fair_keys = True
+        fair_ids = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
+        position = {id: number for number, id in enumerate(fair_ids)}
+        ordered = sorted((position[job.id], job) for job in self._candidates[start:])
+        self._candidates[start:] = [job for _, job in ordered]
+        step = SearchStep(lane, replace(wanted, limit=wanted.limit - len(fair_ids)))
         if step.wanted.limit:
             yield step
         return step
@@ -220,9 +219,9 @@ class Search:
         return self._request.key_load()
 
 
-def _without_turns(turns: list[str], queue: str, *, keep: int) -> list[str]:
+def _without_picks(picks: list[str], queue: str, *, keep: int) -> list[str]:
     """
-    The turns without those of one queue, except for its first `keep`.
+    The picks without those of one queue, except for its first `keep`.
     """
     seen = itertools.count()
-    return [name for name in turns if name != queue or next(seen) < keep]
+    return [name for name in picks if name != queue or next(seen) < keep]

@@ -28,7 +28,7 @@ class SearchStep:
     rows: Sequence[ClaimedRow] = ()
     took: float = 0.0
     is_refused: bool = False
-    """The rows were put back, so that the keys take turns."""
+    """The rows were put back, so that the fair keys are served round-robin."""
 
 
 T = TypeVar("T")

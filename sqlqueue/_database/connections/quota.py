@@ -41,7 +41,7 @@ class ConnectionQuota:
     Lets threads wait for each other's transactions. The most urgent one goes first, then the one that came first.
 
     Args:
-        is_quiet: whether the worker holds so few jobs that its threads lose nothing by taking turns.
+        is_quiet: whether the worker holds so few jobs that its threads lose nothing by sharing one connection.
         has_listener: whether to count one more connection, which the worker opens outside the pool.
     """
 

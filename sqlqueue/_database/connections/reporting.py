@@ -15,7 +15,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue._database.dialects.urls import database_of
 from sqlqueue._database.errors import ErrorKind, kind_of
 
-from .silence import REPORT_DEADLINE, own_wait
+from .silent_network import REPORT_DEADLINE, own_wait
 from .transactions import Run
 
 __all__ = ["OutOfTime", "reporting"]

@@ -19,13 +19,13 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from sqlqueue._database.dialects.urls import database_of, has_server, url_of
 from sqlqueue._database.errors import is_prepared_statement_error
-from sqlqueue._database.patches.keeping import KeepingPool
+from sqlqueue._database.patches.connection_reuse import KeepingPool
 from sqlqueue._database.patches.pools import ShrinkingPool
 
 from .forks import OwnEngine
 from .instrumentation import INSTRUMENTATION, uninstrumented
 from .quota import within_quota
-from .silence import SESSION, PendingIO, SilenceWatch
+from .silent_network import SESSION, PendingIO, SilenceWatch
 from .watching import watch_own
 
 __all__ = ["TRIES", "Run", "Transactions"]

@@ -33,7 +33,7 @@ from sqlqueue._model.runs.context import current_run
 from sqlqueue.errors import JobTimeout
 
 from .awaiting import await_only
-from .silence import DEADLINE, REPORT_DEADLINE, SESSION, PendingIO, SilenceWatch, own_wait
+from .silent_network import DEADLINE, REPORT_DEADLINE, SESSION, PendingIO, SilenceWatch, own_wait
 
 __all__ = ["abandoned_marks", "watch_jobs", "watch_own"]
 

@@ -213,7 +213,7 @@ class Database(ABC):
     has_old_snapshots: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
     locks_duplicates: ClassVar[bool] = False
-    """An INSERT that finds its key taken keeps a shared lock on that row. See `turnstile.py`."""
+    """An INSERT that finds its key taken keeps a shared lock on that row. See `unique_key_mutex.py`."""
 
     # --- connections --------------------------------------------------------------------------------------------------
 

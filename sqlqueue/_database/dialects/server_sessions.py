@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .orphans import NOT_SUPPORTED, kill
+from .orphaned_transactions import NOT_SUPPORTED, kill
 from .poolers import is_behind_pooler
 from .process_list import list_sessions
 

@@ -14,7 +14,7 @@ def anyio_shield() -> AbstractContextManager[object]:
     """
     A block that anyio does not cancel. `Task.cancel` still interrupts it.
 
-    Without this shield, anyio would cancel again in each turn of the loop, and keep a core busy.
+    Without this shield, anyio would cancel again in each pass of the loop, and keep a core busy.
     """
     anyio = sys.modules.get("anyio")
     return nullcontext() if anyio is None else anyio.CancelScope(shield=True)

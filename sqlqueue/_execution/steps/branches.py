@@ -25,7 +25,7 @@ from sqlqueue._model.logs import JobWarnings, log
 from sqlqueue._model.runs.halting import Halted
 from sqlqueue._model.runs.handler_run import HandlerRun
 
-from .flights import Flights
+from .step_tasks import StepTasks
 from .suspending import suspend
 from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_below, tasks_of
 
@@ -33,8 +33,8 @@ __all__ = ["Branches"]
 
 T = TypeVar("T")
 
-LOOP_TURNS = 12
-"""How often the event loop turns before each decision, so that results and errors pass through nested gathers."""
+LOOP_PASSES = 12
+"""How many passes the event loop makes before each decision, so that results and errors pass through nested gathers."""
 PAUSE = 0.25
 """Seconds in which an error can reach the handler from the task that it was raised in."""
 BUSY_LIMIT = 10.0
@@ -77,7 +77,7 @@ class Branches:
         self._run = run
         self._branches: set[Task] = set()
         self._warnings = warnings
-        self._flights = Flights(run)
+        self._step_tasks = StepTasks(run)
         self._busy: asyncio.Future[Any] | None = None
         """What has last kept the job from being suspended."""
         self._is_idle = False
@@ -191,11 +191,11 @@ class Branches:
         try:
             if self._coordinator is None:
                 return await work
-            flight = self._flights.start(work)
+            flight = self._step_tasks.start(work)
             try:
                 await asyncio.wait([flight])
             except asyncio.CancelledError:
-                await self.holding(self._flights.let_finish(flight))
+                await self.holding(self._step_tasks.let_finish(flight))
                 raise
             return flight.result()
         finally:
@@ -218,11 +218,11 @@ class Branches:
                 await self._finish_branches()
             self._stop()
             if not (self._run.timed_out or type(error) is asyncio.CancelledError):
-                await self._flights.wait()
+                await self._step_tasks.wait()
         finally:
             self._stop()
-            self._flights.cancel()
-            await self._flights.wait()
+            self._step_tasks.cancel()
+            await self._step_tasks.wait()
             self._coordinator = None
             if error is not None:  # the handler has not got as far as ending them
                 for task in (*self._branches, *self._awaited_at_error):
@@ -332,7 +332,7 @@ class Branches:
             self._warnings.warn_once(self._run.delivery, HELD_BACK)
         if waited < ERROR_LIMIT:
             return PAUSE
-        self._flights.cancel()
+        self._step_tasks.cancel()
         return self._raise_errors()
 
     def _raise_errors(self) -> float:
@@ -435,5 +435,5 @@ def _now() -> float:
 
 
 async def _let_tasks_run() -> None:
-    for _ in range(LOOP_TURNS):
+    for _ in range(LOOP_PASSES):
         await asyncio.sleep(0)

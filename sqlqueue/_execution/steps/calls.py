@@ -31,13 +31,13 @@ from sqlqueue._producer.run_sessions import sessions_of
 from sqlqueue.errors import JobTimeout, NotTransactional, StaleDelivery
 
 from .checksums import Inputs, checksum_of_function
+from .connection_lock import ConnectionLock
 from .drift import warn, warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory
 from .results import StepResults, loses_subclass
 from .retries import StepRetries, failures_in
 from .stored_errors import restore_error, store_error
-from .turns import DatabaseTurns
 from .uncommitted import UncommittedSteps
 
 __all__ = ["StepCalls"]
@@ -57,7 +57,7 @@ class StepCalls:
         history: StepHistory,
         errors: StepErrors,
         uncommitted: UncommittedSteps,
-        turns: DatabaseTurns,
+        connection_lock: ConnectionLock,
     ) -> None:
         self._run = run
         self._database = database
@@ -65,7 +65,7 @@ class StepCalls:
         self._history = history
         self._errors = errors
         self._uncommitted = uncommitted
-        self._turns = turns
+        self._connection_lock = connection_lock
         self._results = StepResults(history, errors)
         self._retries = StepRetries(run, history)
 
@@ -102,12 +102,12 @@ class StepCalls:
         step = self._begin(step, function)
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
-                await self._turns.in_thread(partial(self._retries.end_backoff, backoff))
+                await self._connection_lock.in_thread(partial(self._retries.end_backoff, backoff))
             try:
                 step = await self._try_async(step, function)
             except BaseException as error:
                 self._raise_unless_counted(step, function, error)
-                await self._turns.record(partial(self._count_failure, step, function, error))
+                await self._connection_lock.record(partial(self._count_failure, step, function, error))
         return self._deliver(step, function)
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
@@ -216,14 +216,14 @@ class StepCalls:
         function.is_running = True
         try:
             if function.signature.session_type is not None:
-                async with self._turns.lock:
+                async with self._connection_lock.lock:
                     if self._run.halted_by is not None:
                         raise Halted
                     return await greenlet_spawn(self._run_in_session, step, function, inputs, call_in_greenlet)
             with self._uncommitted.watching(step.name, function) as owners:
                 value = await function.call_async()
             finished = self._finished(step, function, inputs, value)
-            return await self._turns.record(partial(self._uncommitted.record, finished, owners))
+            return await self._connection_lock.record(partial(self._uncommitted.record, finished, owners))
         finally:
             function.is_running = False
             current_step.reset(token)

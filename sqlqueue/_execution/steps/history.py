@@ -20,8 +20,8 @@ from sqlqueue._database.errors import is_busy_database
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import require_v4
 from sqlqueue._driver.own_row import lock_delivery
-from sqlqueue._execution.patience import Patience
 from sqlqueue._execution.run_writes import halt_as_stale, update_own_row, write_when_connected
+from sqlqueue._execution.write_retries import Patience
 from sqlqueue._features.steps.finishing import FinishedStep, insert_finished_step
 from sqlqueue._features.steps.records import (
     DONE,

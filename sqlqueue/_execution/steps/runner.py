@@ -27,13 +27,13 @@ from sqlqueue.errors import JobTimeout, StepError
 
 from .branches import Branches
 from .calls import StepCalls
+from .connection_lock import ConnectionLock
 from .drift import warn, warn_of_drift, warn_of_leftovers
 from .errors import StepErrors
 from .history import StepHistory
 from .origins import ErrorOrigins
 from .own_sessions import OwnSessions
 from .suspending import StillWaiting, suspend
-from .turns import DatabaseTurns
 from .uncommitted import UncommittedSteps
 from .waits import Waits
 
@@ -62,7 +62,7 @@ class RunSteps:
         self._history = StepHistory(run, sessions.has_open_transaction)
         self._errors = StepErrors(run)
         self._uncommitted = UncommittedSteps(run, self._history, sessions)
-        self._turns = DatabaseTurns(run)
+        self._connection_lock = ConnectionLock(run)
         self._calls = StepCalls(
             run,
             database,
@@ -70,7 +70,7 @@ class RunSteps:
             history=self._history,
             errors=self._errors,
             uncommitted=self._uncommitted,
-            turns=self._turns,
+            connection_lock=self._connection_lock,
         )
         self._waits = Waits(
             run, registry, pusher, history=self._history, errors=self._errors, uncommitted=self._uncommitted
@@ -97,7 +97,7 @@ class RunSteps:
 
     async def wait_async(self, request: WaitRequest, /) -> Any:
         async def check(step: Step) -> Any:
-            return await self._turns.in_thread(partial(self._waits.check, request, step))
+            return await self._connection_lock.in_thread(partial(self._waits.check, request, step))
 
         return await self._perform_async(request.kind, request.name, check, function=None)
 
@@ -167,7 +167,7 @@ class RunSteps:
         try:
             try:
                 self._reach(kind, name, function)
-                return await self._take_turns(branches, number, kind, name, work)
+                return await self._run_as_branch(branches, number, kind, name, work)
             except (Exception, Halted) as error:
                 is_new_error = isinstance(error, Exception) and self._history.position(kind, name) is None
                 if is_new_error and kind is Kind.STEP and branches.is_in_branch:  # which nobody may ever await
@@ -190,12 +190,12 @@ class RunSteps:
                     self._race_loser = name
             raise
 
-    async def _take_turns(
+    async def _run_as_branch(
         self, branches: Branches, number: int, kind: Kind, name: str, work: Callable[[Step], Awaitable[Any]]
     ) -> Any:
         async def new_work(step: Step) -> Any:
             if self._errors.has_caught or self._uncommitted:
-                await self._turns.in_thread(self._store_earlier_work)
+                await self._connection_lock.in_thread(self._store_earlier_work)
                 self._check_run()
             try:
                 return await work(step)
@@ -224,7 +224,7 @@ class RunSteps:
                 await branches.park(number, waiting.wait)
 
     async def _load(self) -> None:
-        async with self._turns.lock:
+        async with self._connection_lock.lock:
             if not self._history.is_loaded:
                 self._check_run()
                 await self._run.in_thread(self._history.load)
@@ -272,7 +272,7 @@ class RunSteps:
         if error is None:
             self._refuse_race()
         if not self._history.is_loaded and self._is_over(error):
-            await self._turns.in_thread(self._history.load)
+            await self._connection_lock.in_thread(self._history.load)
 
     def _is_over(self, error: BaseException | None) -> bool:
         return self._run.halted_by is None and (error is None or issubclass(type(error), Discard))

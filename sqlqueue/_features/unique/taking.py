@@ -17,7 +17,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import after, database_of, in_groups, microseconds, now
 from sqlqueue._database.connections.fresh_reads import misses_commits, read_fresh
-from sqlqueue._database.dialects.turnstile import Turnstile, turnstile_for
+from sqlqueue._database.dialects.unique_key_mutex import KeyMutex, key_mutex_for
 from sqlqueue._database.expressions import now_read
 from sqlqueue._database.replanning import Replanned
 from sqlqueue._database.schema import Query, Tables, built_once
@@ -149,9 +149,9 @@ def reserve_keys(
         database = database_of(connection.dialect)
         for group in in_groups(sorted(keys)):
             free |= database.insert_new_keys(connection, tables.keys, group, locks_taken=locks_taken)
-    with turnstile_for(connection, tables.keys) as turnstile:
+    with key_mutex_for(connection, tables.keys) as mutex:
         for key in sorted(set(keys) - free):
-            if not _take_key(connection, tables, key, turnstile, exclusive=key in exclusive).alive:
+            if not _take_key(connection, tables, key, mutex, exclusive=key in exclusive).alive:
                 free.add(key)
     return free
 
@@ -164,22 +164,20 @@ def find_owner(connection: sa.Connection, tables: Tables, key: str, *, exclusive
         exclusive: lock the row of the key until the transaction ends, so that no settlement and no other push changes
             it.
     """
-    with turnstile_for(connection, tables.keys) as turnstile:
-        return _take_key(connection, tables, key, turnstile, exclusive=exclusive)
+    with key_mutex_for(connection, tables.keys) as mutex:
+        return _take_key(connection, tables, key, mutex, exclusive=exclusive)
 
 
-def _take_key(
-    connection: sa.Connection, tables: Tables, key: str, turnstile: Turnstile, *, exclusive: bool
-) -> KeyOwner:
+def _take_key(connection: sa.Connection, tables: Tables, key: str, mutex: KeyMutex, *, exclusive: bool) -> KeyOwner:
     database = database_of(connection.dialect)
     insert = database.insert_or_lock if exclusive else database.insert_if_absent
     for _ in range(KEY_ROUNDS):
-        if insert(connection, tables.keys, {"key": turnstile.enter(key)}):
+        if insert(connection, tables.keys, {"key": mutex.acquire(key)}):
             return KeyOwner(key)
         if (owner := _read_key(connection, tables, key, exclusive)) is None:
             continue  # the key has changed between the statements
         if owner.overdue and not exclusive and database.locks_duplicates:
-            # Make the lock exclusive inside the turnstile, before the next push can share it.
+            # Make the lock exclusive under the mutex, before the next push can share it.
             database.insert_or_lock(connection, tables.keys, {"key": key})
         if owner.present and owner.mark == UNTIL_STARTED and database.has_local_locks(connection):
             _hold_back(connection, tables, owner)
@@ -303,9 +301,9 @@ def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int
     database = database_of(connection.dialect)
     ends = None if kept_for is None else after(kept_for)
     looking = _look_whether_expired(tables, database.has_old_snapshots)
-    with turnstile_for(connection, tables.keys) as turnstile:
+    with key_mutex_for(connection, tables.keys) as mutex:
         for _ in range(KEY_ROUNDS):
-            if database.insert_if_absent(connection, tables.keys, {"key": turnstile.enter(key), "expires_at": ends}):
+            if database.insert_if_absent(connection, tables.keys, {"key": mutex.acquire(key), "expires_at": ends}):
                 return True
             expired = connection.execute(looking, {"taken": key}).scalar()
             if expired is None:

@@ -23,8 +23,8 @@ from sqlqueue._model.key_kinds import is_limit
 from .gate import LIMIT, Gate, Key, keys_of
 from .gates import GATES, open_gate
 from .locked_keys import LockedKeys
+from .old_snapshots import SnapshotWatch
 from .replacements import REPLACED
-from .snapshots import SnapshotWatch
 from .throttles.throttles import Throttles
 from .throttles.timers import Timer, TimerSet
 

@@ -18,9 +18,9 @@ from sqlqueue._model.key_kinds import KeyKind, is_limit
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
 from .limits.limits import Limits
+from .old_snapshots import SnapshotWatch
 from .order_keys.turns import Turns
 from .replacements import Replacements
-from .snapshots import SnapshotWatch
 from .throttles.throttles import Throttles
 from .throttles.timers import TimerSet
 

@@ -74,7 +74,7 @@ class LockedKeys:
         """
         if self.keys:
             self.recheck()
-        # One transaction may hold many keys. To wait for each of them in turn would hold up all other jobs again.
+        # One transaction may hold many keys. To wait for one after another would hold up all other jobs again.
         _may_wait.set(not self.keys or self._clock() > self._wary_until)
         for left in reversed(range(MAX_TRIES)):
             try:

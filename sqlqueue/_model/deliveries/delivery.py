@@ -26,7 +26,7 @@ class Limit(NamedTuple):
     expire_after: float
     """Seconds after which a slot is free even while its holder runs."""
     is_shared: bool = False
-    """Its key does not depend on the job's arguments, so fair keys take turns at it."""
+    """Its key does not depend on the job's arguments, so it serves fair keys round-robin."""
 
 
 class Lineage(NamedTuple):

@@ -268,8 +268,8 @@ class Job(Generic[P, R_co]):
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
             headers: strings by name that are stored with the job.
             ordered_by: a string. Jobs with the same one run one at a time, in the order of their pushes.
-            fair_by: a string, such as a tenant's id. Among the due jobs of one queue and priority, these keys take
-                turns.
+            fair_by: a string, such as a tenant's id. Among the due jobs of one queue and priority, these keys are
+                served round-robin.
             timeout: how long the handler may run, in seconds or as a timedelta. It overrides the decorator's and the
                 route's.
             shard: the shard to push on, where the session does not tell: for a ShardedSession, and for `enqueue_now`.

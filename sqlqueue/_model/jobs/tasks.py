@@ -51,7 +51,7 @@ class Process(NamedTuple):
     concurrency: int = 1
     queues: tuple[str, ...] = ()
     has_weights: bool = False
-    """The queues take turns."""
+    """The queues are served round-robin."""
     child_index: int = 0
     """The lowest number that no other child of the worker had when this child started."""
     setup: object = None

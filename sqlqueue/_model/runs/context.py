@@ -484,7 +484,7 @@ class JobContext(_StepMethods):
             SignalTimeout: the timeout came first. The mailbox stays open.
 
         Example:
-            `message = context.receive(f"message {turn}", f"chat:{chat_id}", timeout=timedelta(hours=1))`
+            `message = context.receive(f"message {number}", f"chat:{chat_id}", timeout=timedelta(hours=1))`
         """
         request = WaitRequest(Kind.RECEIVE, self._name(name), timeout, self._name(key, "key"))
         return _runner(self._job, "receive").wait(request)

@@ -43,7 +43,7 @@ class ChangeListener:
     polls once more: a push that was committed before has sent no NOTIFY. Nor has a transaction that began before and
     commits later, so the worker goes on polling, at intervals that grow slowly.
 
-    A worker that gets no notifications registers as idle too, if there are others with which it can take turns.
+    A worker that gets no notifications registers as idle too, if there are others with which it can share its polls.
     """
 
     _settings: Settings
@@ -70,7 +70,7 @@ class ChangeListener:
     @property
     def idle(self) -> Idle:
         """
-        Whether it takes turns with other idle workers, and with which.
+        Whether it shares its polls with other idle workers, and with which.
         """
         idle = self._registration.idle
         return Idle.NO if idle is Idle.NOTIFIED and not self.is_listening else idle
@@ -142,7 +142,7 @@ class ChangeListener:
 
     def wake_others(self, queues: Collection[str]) -> None:
         """
-        Wake a few other idle workers of these queues. Without notifications they find the jobs in their turns.
+        Wake a few other idle workers of these queues. Without notifications they find the jobs at their next poll.
         """
         if (connection := self._connection) is None:
             return

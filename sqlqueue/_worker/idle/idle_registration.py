@@ -1,5 +1,5 @@
 """
-Records in a worker's row whether it is idle. Pushes notify such workers, and other workers count on their turns.
+Records in a worker's row whether it is idle. Pushes notify such workers, and other workers count on their polls.
 """
 
 from __future__ import annotations

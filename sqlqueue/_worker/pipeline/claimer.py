@@ -19,7 +19,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.news import News
 from sqlqueue._model.logs import log
 from sqlqueue._worker.idle.change_listener import ChangeListener
-from sqlqueue._worker.idle.pulse import Pulse
+from sqlqueue._worker.idle.status_query import StatusQuery
 from sqlqueue._worker.outages import OutageMonitor
 from sqlqueue._worker.policy.claiming import (
     ClaimJobs,
@@ -42,7 +42,7 @@ from .slots import Slots
 
 __all__ = ["Claimer"]
 
-# An estimate of the starts in which every fair key has a turn. With more, a few large jobs could prevent prefetching.
+# An estimate of the starts in which every fair key is served. With more, a few large jobs could prevent prefetching.
 ROUND_OF_KEYS = 50
 
 
@@ -62,7 +62,7 @@ class Claimer:
     _outages: OutageMonitor
     _grace: OutageGrace
     _listener: ChangeListener
-    _pulse: Pulse
+    _status_query: StatusQuery
     _finish: Callable[[str], object]
 
     def __post_init__(self) -> None:
@@ -141,7 +141,7 @@ class Claimer:
             may_return_jobs=may_return_jobs,
             memory=0.0 if settings.max_memory is None else memory_in_use(),
             is_idle=self._listener.is_listening or idle is not Idle.NO,
-            place=self._pulse.place(idle),
+            place=self._status_query.place(idle),
             settler_held_up=self._settler.held_up_for,
         )
 
@@ -165,7 +165,7 @@ class Claimer:
             return
         self._intake.start(deliveries)
         took = self._environment.clock() - began
-        has_begun_to_listen = not deliveries and listener.start_idling(request, has_peers=self._pulse.has_peers)
+        has_begun_to_listen = not deliveries and listener.start_idling(request, has_peers=self._status_query.has_peers)
         if listener.is_listening:
             self._last_queues = {job.queue for job in deliveries}
         due_in, retry_in = self._consumer.finder.timers(settings.queues)

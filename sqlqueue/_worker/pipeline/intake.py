@@ -134,7 +134,7 @@ class Intake:
         if paused := self._consumer.finder.paused:  # read last: steering has marked only the jobs that were in flight
             for held in claimed:
                 held.is_withdrawn |= held.delivery.queue in paused
-        if members:  # followers get a slot only when it is their turn
+        if members:  # followers get a slot only after the job before them
             claimed = [held for held in claimed if held.delivery.lead in (None, held.delivery.id)]
         self._slots.put(claimed)
 

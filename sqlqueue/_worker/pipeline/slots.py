@@ -1,5 +1,5 @@
 """
-The slots: where claimed jobs wait for their turn, start and end.
+The slots: where claimed jobs wait, start and end.
 """
 
 from __future__ import annotations

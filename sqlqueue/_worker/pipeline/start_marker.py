@@ -28,7 +28,7 @@ class StartMarker:
     """
 
     _database: QueueDatabase
-    _turn: AbstractContextManager[object]
+    _lock: AbstractContextManager[object]
     _waiting: dict[HeldJob, None] = field(default_factory=dict)
     _refused: dict[HeldJob, Outcome | None] = field(default_factory=dict)
 
@@ -38,7 +38,7 @@ class StartMarker:
         """
         held.delivery.is_marked = True  # before the write, whose answer may be lost
         self._waiting[held] = None
-        with self._turn:
+        with self._lock:
             if held in self._waiting:
                 token = held.delivery.token
                 others = [other for other in list(self._waiting) if other is not held and other.delivery.token == token]

@@ -103,7 +103,7 @@ class Load(NamedTuple):
     """Some jobs that count towards `max_jobs` have not started yet."""
     memory: float = 0.0
     is_idle: bool = False
-    """It is registered as idle: pushes may notify it, and other idle workers count on its turns."""
+    """It is registered as idle: pushes may notify it, and other idle workers count on its polls."""
     place: Place = ALONE
     """Its place among those. It is alone unless it is idle."""
     settler_held_up: float = 0.0
@@ -135,7 +135,7 @@ class Found(NamedTuple):
     jitter: float = 0.5
     """Random, from 0 to 1."""
     round: int = 0
-    """In how many starts each weighted queue or fair key has had a turn."""
+    """In how many starts each weighted queue or fair key is served once."""
 
 
 @dataclass(slots=True)
@@ -174,7 +174,7 @@ class StopIdling:
     """
     Register as busy.
 
-    Then pushes do not pay for notifications to a worker that claims all the time anyway, and no job waits for the turn
+    Then pushes do not pay for notifications to a worker that claims all the time anyway, and no job waits for the poll
     of a worker that is full.
     """
 
@@ -218,7 +218,7 @@ class ClaimPolicy:
         self._began: float | None = None
         self._last_found = 0.0
         self._claim_at = -math.inf
-        """When to claim, whoever's turn it is."""
+        """When to claim, whoever's time slice it is."""
         self._not_before = -math.inf
         """How early a wakeup or a poll may bring the next claim."""
         self._prefetch_until = -math.inf
@@ -282,7 +282,7 @@ class ClaimPolicy:
         """
         if self._polls.place.size == 1:
             return self._busy_since + BUSY_AFTER
-        # In a fleet, no empty claim may mean that it has not had a turn.
+        # In a fleet, no empty claim may mean that it has not had a time slice.
         is_busy = is_full or self._last_found >= self._busy_since + BUSY_AFTER
         return -math.inf if is_busy else math.inf
 

@@ -1,20 +1,20 @@
 """
 How idle workers share what one of them could do for all: polls, timers for due jobs, and sweeps.
 
-The idle workers that serve the same queues are a *fleet*. Each learns its `Place` in the fleet once a second, and they
-take turns by the database's clock. So there is no leader and no message between them. If their views differ, or a
-worker has died, a turn is taken twice or not at all. That costs a statement or a delay, never a job.
+The idle workers that serve the same queues are a *fleet*. Each learns its `Place` in the fleet once a second, which
+gives it a time slice by the database's clock. So there is no leader and no message between them. If their views differ,
+or a worker has died, a slice is used twice or not at all. That costs a statement or a delay, never a job.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["ALONE", "LONGEST_ROUND", "Place"]
+__all__ = ["ALONE", "LONGEST_CYCLE", "Place"]
 
-# Seconds in which every worker has a turn to poll, so that one live worker is enough to start a job within a second. It
-# is no divisor of usual intervals, or jobs that come every minute would all go to one worker.
-LONGEST_ROUND = 0.809
+# Seconds in which every worker has a slice to poll in, so that one live worker is enough to start a job within a
+# second. It is no divisor of usual intervals, or jobs that come every minute would all go to one worker.
+LONGEST_CYCLE = 0.809
 
 
 class Place(NamedTuple):
@@ -29,35 +29,35 @@ class Place(NamedTuple):
     clock_offset: float = 0.0
     """Seconds by which the database's clock is ahead."""
 
-    def round_seconds(self, turn: float) -> float:
+    def cycle_seconds(self, longest: float) -> float:
         """
-        How long a round of polls takes. In a large fleet, turns are shorter than `turn` seconds.
+        How long it takes until every worker has had a slice. In a large fleet, slices are shorter than `longest`.
         """
-        return min(turn * self.size, LONGEST_ROUND)
+        return min(longest * self.size, LONGEST_CYCLE)
 
-    def earliest_poll(self, wanted: float, turn: float = LONGEST_ROUND) -> float:
+    def earliest_poll(self, wanted: float, longest: float = LONGEST_CYCLE) -> float:
         """
-        `wanted` if it falls into one of this worker's turns to poll, or else the start of the next one.
+        `wanted` if it falls into one of this worker's time slices, or else the start of the next one.
         """
-        length = self.round_seconds(turn) / self.size
-        is_our_turn = self.size == 1 or self._into_round(wanted, length) < length
-        return wanted if is_our_turn else self.next_turn(wanted, length)
+        length = self.cycle_seconds(longest) / self.size
+        is_ours = self.size == 1 or self._into_cycle(wanted, length) < length
+        return wanted if is_ours else self.next_slice(wanted, length)
 
-    def next_turn(self, after: float, length: float) -> float:
+    def next_slice(self, after: float, length: float) -> float:
         """
-        When this worker's next turn starts, if each takes `length` seconds.
+        When this worker's next time slice starts, if each takes `length` seconds.
         """
-        return after + length * self.size - self._into_round(after, length)
+        return after + length * self.size - self._into_cycle(after, length)
 
-    def has_had_turn(self, since: float, now: float, length: float) -> bool:
+    def has_had_slice(self, since: float, now: float, length: float) -> bool:
         """
         Whether this worker should run a task that the fleet needs every `length` seconds. It last asked at `since`.
         """
-        return self.size == 1 or self.next_turn(since, length) <= now
+        return self.size == 1 or self.next_slice(since, length) <= now
 
-    def _into_round(self, at: float, length: float) -> float:
+    def _into_cycle(self, at: float, length: float) -> float:
         """
-        Seconds since this worker's last turn has started.
+        Seconds since this worker's last time slice has started.
         """
         return (at + self.clock_offset - self.rank * length) % (length * self.size)
 

@@ -2,7 +2,7 @@
 When a worker that has emptied its queues looks for jobs again, unless something wakes it.
 
 It has the same reasons in a fleet as alone: an interval has passed, a known job is due, or there is news. But in a
-fleet it waits for its turn, so that all workers together poll about as often as one.
+fleet it waits for its time slice, so that all workers together poll about as often as one.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ import math
 
 from sqlqueue._model.deliveries.news import News
 
-from .fleet import ALONE, LONGEST_ROUND, Place
+from .fleet import ALONE, LONGEST_CYCLE, Place
 
 __all__ = ["MIN_POLL", "PollPolicy"]
 
 MIN_POLL = 0.02  # seconds from the last job to the next poll
-TURN = LONGEST_ROUND / 40  # about `MIN_POLL`, but a round of such turns is no divisor of usual intervals either
+SLICE = LONGEST_CYCLE / 40  # about `MIN_POLL`, but a cycle of such slices is no divisor of usual intervals either
 POLL_GROWTH = 0.025  # later intervals, as a fraction of the time without a job
 NOTIFIED_POLL_GROWTH = 0.5  # the same while pushes notify
 MAX_NOTIFIED_POLL = 3.0
@@ -38,7 +38,7 @@ class PollPolicy:
         """The most urgent news since the last claim. Less urgent news cannot bring the poll forward."""
         self.place = ALONE
         self._poll_max = poll_max
-        self._turn = min(TURN, poll_max or TURN)
+        self._slice = min(SLICE, poll_max or SLICE)
 
     def restart(self) -> None:
         self.next_at = math.inf
@@ -46,9 +46,9 @@ class PollPolicy:
 
     def poll_at(self, wanted: float) -> float:
         """
-        Poll at this time, or in this worker's first turn after it. Returns when that is.
+        Poll at this time, or in this worker's first time slice after it. Returns when that is.
         """
-        at = self.place.earliest_poll(wanted, self._turn) if wanted < math.inf else wanted
+        at = self.place.earliest_poll(wanted, self._slice) if wanted < math.inf else wanted
         self.next_at = min(self.next_at, at)
         return at
 
@@ -69,8 +69,8 @@ class PollPolicy:
         size = self.place.size
         if size > 1:
             # A worker of a fleet finds only its share of the jobs, so its silence makes its intervals longer already.
-            longest = max(longest, min(longest * size, LONGEST_ROUND))
-            longest -= self.place.round_seconds(self._turn)  # it also waits for its turn
+            longest = max(longest, min(longest * size, LONGEST_CYCLE))
+            longest -= self.place.cycle_seconds(self._slice)  # it also waits for its slice
         self._poll_after(now, min(_interval(silence * POLL_GROWTH, jitter), longest))
 
     def back_off_notified(self, now: float, silence: float, *, jitter: float, listening_for: float) -> None:
@@ -85,18 +85,18 @@ class PollPolicy:
         if is_alone or interval < longest:
             self._poll_after(now, min(interval, longest))
         else:
-            self.next_at = min(self.next_at, self.place.next_turn(now, longest))
+            self.next_at = min(self.next_at, self.place.next_slice(now, longest))
 
     def _poll_after(self, now: float, interval: float) -> None:
         """
-        In a fleet, poll only at the start of a turn. Towards its end, the next worker is about to poll.
+        In a fleet, poll only at the start of a time slice. Towards its end, the next worker is about to poll.
         """
         place = self.place
         if place.size == 1:
             at = now + interval
         else:
-            length = place.round_seconds(self._turn) / place.size
-            at = place.next_turn(now + max(interval - length, 0.0), length)
+            length = place.cycle_seconds(self._slice) / place.size
+            at = place.next_slice(now + max(interval - length, 0.0), length)
         self.next_at = min(self.next_at, at)
 
     def hear(self, now: float, news: News) -> None:
@@ -106,7 +106,7 @@ class PollPolicy:
         self.news = max(self.news, news)
         if news is News.FOR_ANY:
             self.poll_at(now)
-        else:  # the named worker almost always takes the job, so the turns are as long as they may be
+        else:  # the named worker almost always takes the job, so the slices are as long as they may be
             self.next_at = min(self.next_at, self.place.earliest_poll(now + NAMED_HEAD_START))
 
     def move(self, now: float, place: Place) -> None:

@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Protocol
 
 from .channel import Channel
+from .forced_exit import exiting_in_time
 from .import_path import path_for_libraries
-from .lingering import exiting_in_time
 from .output import outlive_readers
 
 __all__ = ["ChildProcess", "Fork", "describe_exit", "die_with_subprocesses", "kill_on_hangup", "main", "open_lifeline"]

@@ -20,7 +20,7 @@ from sqlqueue._features.workflows.batches import delete_old_batches
 from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.health_thresholds import HEARTBEAT_SECONDS
 from sqlqueue._schedules.declared_rows import delete_old_schedules
-from sqlqueue._worker.idle.pulse import Pulse
+from sqlqueue._worker.idle.status_query import StatusQuery
 from sqlqueue._worker.pipeline.in_flight import InFlight
 
 from .periodic import Task
@@ -43,7 +43,7 @@ class Maintenance:
 
     _database: QueueDatabase
     _in_flight: InFlight
-    _pulse: Pulse
+    _status_query: StatusQuery
     _clock: Callable[[], float]
     _grace: Grace
     _keep_failed: float | None
@@ -54,7 +54,7 @@ class Maintenance:
             Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
             Task("repair", REPAIR_EVERY, repairer.run),
             Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
-            *(sweep._replace(run=_SharedSweep(sweep, self._pulse, self._clock).run) for sweep in self.sweeps()),
+            *(sweep._replace(run=_SharedSweep(sweep, self._status_query, self._clock).run) for sweep in self.sweeps()),
         ]
 
     def sweeps(self) -> list[Task]:
@@ -92,12 +92,12 @@ class Maintenance:
 
 class _SharedSweep:
     """
-    Runs a task only in this worker's turn, so that all idle workers together run it as often as one.
+    Runs a task only in this worker's time slice, so that all idle workers together run it as often as one.
     """
 
-    def __init__(self, task: Task, pulse: Pulse, clock: Callable[[], float]) -> None:
+    def __init__(self, task: Task, status_query: StatusQuery, clock: Callable[[], float]) -> None:
         self._task = task
-        self._pulse = pulse
+        self._status_query = status_query
         self._clock = clock
         self._asked_at = clock()
         self._pause: float | None = None
@@ -106,7 +106,7 @@ class _SharedSweep:
     def run(self) -> float | None:
         since = self._asked_at
         self._asked_at = self._clock()
-        if self._pause is not None or self._pulse.has_had_turn(since, self._asked_at, self._task.every):
+        if self._pause is not None or self._status_query.has_had_slice(since, self._asked_at, self._task.every):
             self._pause = self._task.run()
         return self._pause
 

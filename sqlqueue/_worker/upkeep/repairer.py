@@ -7,11 +7,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.repairs import Repairs
+from sqlqueue._consumer.search_budget import Budget
 from sqlqueue._features.waiting.gate import Key
 from sqlqueue._features.waiting.gates import concerns_each_worker, may_last
-from sqlqueue._worker.idle.pulse import Pulse
+from sqlqueue._worker.idle.status_query import StatusQuery
 
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
@@ -26,7 +26,7 @@ class Repairer:
     """
 
     _repairs: Repairs
-    _pulse: Pulse
+    _status_query: StatusQuery
     _clock: Callable[[], float]
     _wake: Callable[[], object]
 
@@ -76,11 +76,11 @@ class Repairer:
 
     def _has_to_search(self, now: float) -> bool:
         """
-        Idle workers take turns, and the one that has seen a stall follows it up.
+        Idle workers alternate, and the one that has seen a stall follows it up.
         """
-        overview = self._pulse.overview
+        overview = self._status_query.overview
         if overview is None or self._sightings:
             return True
         if concerns_each_worker(overview.waits_in_use):
             return True
-        return bool(overview.waits_in_use) and self._pulse.has_had_turn(self._last_run, now, REPAIR_EVERY)
+        return bool(overview.waits_in_use) and self._status_query.has_had_slice(self._last_run, now, REPAIR_EVERY)

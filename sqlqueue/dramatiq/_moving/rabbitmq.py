@@ -32,7 +32,7 @@ PERSISTENT = 2
 MAX_PRIORITY = 255
 SETTLING_TIME = 1.0
 """Seconds that a quorum queue gets to stop counting our own reads as a consumer."""
-TURN_TIMEOUT = 2.0
+DELIVERY_TIMEOUT = 2.0
 """Seconds without a delivery, after which another consumer is taken to be the active one."""
 UNREAD = (
     "messages that could not be read",
@@ -198,7 +198,7 @@ class RabbitMQ:
         left = 0
         with self._connection.channel() as channel:
             channel.basic_qos(prefetch_count=1)
-            deliveries = channel.consume(source, inactivity_timeout=TURN_TIMEOUT)
+            deliveries = channel.consume(source, inactivity_timeout=DELIVERY_TIMEOUT)
             unread = count
             while unread:
                 message = Delivery(*next(deliveries, (None, None, None)))

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, Queue
 from tests.support.effects import effects, write  # noqa: F401  # a fixture
-from tests.support.internals import database_engines, keeping, on_pool_wait, own_database, pools, silence
+from tests.support.internals import connection_reuse, database_engines, on_pool_wait, own_database, pools, silent_network
 from tests.support.rows import cut, listening
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, eventually, push
@@ -27,7 +27,7 @@ def clock(monkeypatch):
     """That of the pools. It stands still, so no connection needs a ping until the test moves it."""
     clock = SimpleNamespace(now=time.monotonic())
     clock.monotonic = lambda: clock.now
-    for module in (keeping, pools, database_engines):
+    for module in (connection_reuse, pools, database_engines):
         monkeypatch.setattr(module, "time", clock)
     return clock
 
@@ -175,7 +175,7 @@ def test_the_session_is_marked_as_that_of_the_worker_whose_job_runs(run, own):
     owners = []
 
     def note(session):
-        owners.append(session.connection().info[silence.SESSION].owner)
+        owners.append(session.connection().info[silent_network.SESSION].owner)
 
     run(note)
     with SteppedWorker(own, name="second") as second:

@@ -21,7 +21,7 @@ from tests.support.accounts import account  # noqa: F401  # a fixture
 from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.callers import Callers, is_waiting, take_a_snapshot, until_it_commits
 from tests.support.encryption import key
-from tests.support.internals import own_database, set_turnstile_wait, tables_of
+from tests.support.internals import own_database, set_key_mutex_wait, tables_of
 from tests.support.producers import make_orders, statements
 from tests.support.rows import Trap, at_commit, at_statement, change, expire, failed_in, holding, jobs_in, keys_in, listening, lock_of
 from tests.support.stepped import SteppedWorker
@@ -369,7 +369,7 @@ def test_a_push_waits_for_an_uncommitted_replacement(observer, sms, expired, cal
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
 @pytest.mark.parametrize("before", ["sqlqueue_jobs.deadline <=", "UPDATE sqlqueue_keys"], ids=["read", "write"])
 def test_of_two_pushes_one_creates_a_job_without_a_deadlock(queue, engine, observer, sms, expired, caller, monkeypatch, level, before):
-    set_turnstile_wait(monkeypatch, 600, with_keys=600)
+    set_key_mutex_wait(monkeypatch, 600, with_keys=600)
     first = caller(level)
     second = caller(level)
     futures = []

@@ -19,7 +19,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Fail, Key, batch
 from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.callers import Callers, complete_everything, is_waiting, take_a_snapshot
-from tests.support.internals import database_of, own_database, set_turnstile_wait, sweep_keys, tables_of
+from tests.support.internals import database_of, own_database, set_key_mutex_wait, sweep_keys, tables_of
 from tests.support.producers import job_ids, make_orders, statements
 from tests.support.rows import listening
 from tests.support.workers import PATIENCE, eventually
@@ -32,7 +32,7 @@ LOCK_NOWAIT = 3572
 DELETES_KEY = r"DELETE .*sqlqueue_keys"
 INSERTS_KEY = r"INSERT INTO sqlqueue_keys"
 READS_KEY = r"FOR SHARE|LOCK IN SHARE MODE"
-WAITS_AT_TURNSTILE = r"INSERT .*GET_LOCK"
+WAITS_FOR_MUTEX = r"INSERT .*GET_LOCK"
 
 
 class Race:
@@ -88,9 +88,9 @@ def after_statement(pattern, action, *targets):
 
 
 @pytest.fixture(autouse=True)
-def patient_turnstile(monkeypatch):
+def patient_mutex(monkeypatch):
     """No wait ends by itself, however slow the machine is."""
-    set_turnstile_wait(monkeypatch, 600, with_keys=600)
+    set_key_mutex_wait(monkeypatch, 600, with_keys=600)
 
 
 @pytest.fixture
@@ -312,7 +312,7 @@ def test_a_transaction_that_has_locked_the_key_does_not_wait_behind_a_push_that_
     race.start(job.push)
     with statements(engine) as sent:
         race.start(job.push, owner).result(PATIENCE)
-    assert not any(re.search(WAITS_AT_TURNSTILE, statement) for statement in sent)
+    assert not any(re.search(WAITS_FOR_MUTEX, statement) for statement in sent)
     assert len({pushed.id for pushed in race.results()}) == 1
 
 
@@ -330,7 +330,7 @@ def test_a_handler_that_pushes_its_own_key_at_its_commit_does_not_wait_behind_a_
     committed(engine, transactional)
     with statements(engine) as sent, after_statement(DELETES_KEY, push, engine):
         queue.drain(queues="default")
-    assert not any(re.search(WAITS_AT_TURNSTILE, statement) for statement in sent)
+    assert not any(re.search(WAITS_FOR_MUTEX, statement) for statement in sent)
     assert not race.results()[0].created
 
 
@@ -351,9 +351,9 @@ def test_a_push_goes_on_if_the_one_before_it_stalls(limit, race, engine, job, mo
     stalled = race.caller()
     second = race.caller(patience=1 if limit == "innodb_lock_wait_timeout" else 600)
     if limit == "first key":
-        set_turnstile_wait(monkeypatch, 1, with_keys=600)
+        set_key_mutex_wait(monkeypatch, 1, with_keys=600)
     elif limit == "second key":
-        set_turnstile_wait(monkeypatch, 600, with_keys=1)
+        set_key_mutex_wait(monkeypatch, 600, with_keys=1)
         job.options(unique="earlier").push(second)
     with after_statement(READS_KEY, lambda: race.start(job.push, second).result(PATIENCE), stalled):
         job.push(stalled)

@@ -20,11 +20,11 @@ from sqlqueue import Fixed
 from tests.support.internals import (
     database_of,
     journal,
+    old_snapshots,
+    relay_backpressure,
     relay_sender,
-    relay_throttle,
     retry_or_fail,
     shorten_lock_waits,
-    snapshots,
     transactions,
 )
 from tests.support.simulation import audits, commits, keys, locks, tasks
@@ -144,24 +144,24 @@ class World:
         """What a worker's `Environment` does not cover: the pause before a transaction is repeated, relays, jitter, listening."""
         patch.setattr(transactions, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep))
         patch.setattr("sqlqueue._tasks.handing_back.time", transactions.time)
-        for module in (relay_sender, relay_throttle):
+        for module in (relay_sender, relay_backpressure):
             patch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
-        patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
+        patch.setattr("sqlqueue._database.connections.silent_network.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
         for limit in ("PING_AFTER_IDLE", "KEPT_FOR_READS"):
-            patch.setattr(f"sqlqueue._database.patches.keeping.{limit}", 3600)  # real seconds
+            patch.setattr(f"sqlqueue._database.patches.connection_reuse.{limit}", 3600)  # real seconds
         patch.setattr("sqlqueue._database.patches.pools.MAX_SHARE_WAIT", 0)  # the thread that has the connection cannot run meanwhile
         if self._locks_keys:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._features.waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
-        patch.setattr(relay_throttle, "MAX_WAIT", 0)
+        patch.setattr(relay_backpressure, "MAX_WAIT", 0)
         patch.setattr(
             retry_or_fail, "CONFLICT_BACKOFF", partial(retry_or_fail.CONFLICT_BACKOFF, random=Random(self.random.random()).random)
         )
         patch.setattr(retry_or_fail, "RESOURCE_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
-        patch.setattr(snapshots, "BUSY_USES", 1)
+        patch.setattr(old_snapshots, "BUSY_USES", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
         if self.notifications.are_sent:
             kind = type(database_of(self.tables.dialect))

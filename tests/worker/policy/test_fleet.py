@@ -1,5 +1,5 @@
 """
-How idle workers take turns. Every worker here has ten slots, and the database's clock is the worker's.
+How idle workers stagger their polls. Every worker here has ten slots, and the database's clock is the worker's.
 """
 
 from collections import Counter
@@ -51,7 +51,7 @@ def longest_gap(times):
 
 
 @pytest.mark.parametrize("size", [1, 2, 30, 1000])
-def test_it_is_one_workers_turn_at_any_time_however_their_clocks_differ(size):
+def test_it_is_one_workers_time_slice_at_any_time_however_their_clocks_differ(size):
     places = [Place(rank, size, clock_offset=-17.3 * rank) for rank in range(size)]
     for now in (T + 0.0001 + 0.037 * step for step in range(50)):
         own_times = [(place, now - place.clock_offset) for place in places]
@@ -59,13 +59,13 @@ def test_it_is_one_workers_turn_at_any_time_however_their_clocks_differ(size):
 
 
 @pytest.mark.parametrize("interval", [1, 10, 60, 3600])
-@pytest.mark.parametrize("turn", [poll_policy.TURN, 1.0])
-def test_jobs_at_regular_intervals_fall_into_the_turns_of_all_workers(interval, turn):
+@pytest.mark.parametrize("time_slice", [poll_policy.SLICE, 1.0])
+def test_jobs_at_regular_intervals_fall_into_the_time_slices_of_all_workers(interval, time_slice):
     places = [Place(rank, 5) for rank in range(5)]
     times = [T + 0.001 + interval * number for number in range(100)]
-    turns = Counter(place.rank for place in places for now in times if place.earliest_poll(now, turn) == now)
-    assert len(turns) == 5
-    assert max(turns.values()) <= 30
+    time_slices = Counter(place.rank for place in places for now in times if place.earliest_poll(now, time_slice) == now)
+    assert len(time_slices) == 5
+    assert max(time_slices.values()) <= 30
 
 
 @pytest.mark.parametrize("size", [2, 5, 30])
@@ -127,12 +127,12 @@ def test_one_worker_wakes_when_a_known_job_is_due():
     assert 5.011 < waits[1] < 5.031
 
 
-def test_a_search_that_was_put_off_does_not_wait_for_a_turn():
+def test_a_search_that_was_put_off_does_not_wait_for_a_time_slice():
     workers = fleet(30, NOTIFIED._replace(retry_in=0.01), idle_for=3600, poll_max=86_400)
     assert [worker.next_claim() - T for worker in workers] == pytest.approx([0.01] * 30)
 
 
-def test_a_worker_whose_fleet_has_shrunk_does_not_wait_for_its_old_turn():
+def test_a_worker_whose_fleet_has_shrunk_does_not_wait_for_its_old_time_slice():
     worker = IdleWorker(29, 30, NOTIFIED, idle_for=3600)
     assert worker.next_claim() > T + 60
     worker.load = Load(is_idle=True, place=Place(0, 1))
@@ -174,5 +174,5 @@ def test_a_worker_leaves_its_fleet_if_jobs_come_without_a_break(gap, leaves):
 @pytest.mark.parametrize("size", [1, 3, 30])
 def test_a_fleet_sweeps_as_often_as_one_worker(size):
     times = [T + 0.5 + 10 * number for number in range(61)]
-    turns = [Place(rank, size).has_had_turn(since, now, 10) for rank in range(size) for since, now in pairwise(times)]
-    assert sum(turns) == 60
+    time_slices = [Place(rank, size).has_had_slice(since, now, 10) for rank in range(size) for since, now in pairwise(times)]
+    assert sum(time_slices) == 60

@@ -19,7 +19,7 @@ from sqlqueue._driver.states import PARKED, Reservation
 from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate
 from sqlqueue._features.waiting.holds import current_holds
 from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry, Journal
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiters import (
     rank_of,
     read_waiters,

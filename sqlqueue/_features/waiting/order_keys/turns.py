@@ -39,7 +39,7 @@ from sqlqueue._driver.states import Reservation, has_lease, is_parked, waits_for
 from sqlqueue._features.waiting.gate import TURN, Blocker, Gate
 from sqlqueue._features.waiting.holds import current_holds
 from sqlqueue._features.waiting.journal import FORWARDED, ONE, Entry, Journal, has_prefix, name_of, prefix_of
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace

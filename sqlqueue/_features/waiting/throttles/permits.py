@@ -20,7 +20,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.waiting.journal import OWNER, Journal
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiters import first_waiters, rank_of, waiter_rank
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.throttles import Throttle

@@ -14,7 +14,7 @@ from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
 from sqlqueue._features.waiting.gate import Blocker, Gate
 from sqlqueue._features.waiting.journal import IDLE_SECONDS, Journal
-from sqlqueue._features.waiting.snapshots import SnapshotWatch
+from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending

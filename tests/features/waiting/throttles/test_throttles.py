@@ -298,7 +298,7 @@ def test_a_woken_job_is_claimed_at_once_although_searches_are_slow(fleet, monkey
     fleet.deploy(hourly())
     fleet.push(*"abc")
     fleet.work()
-    monkeypatch.setattr("sqlqueue._consumer.budget.Budget.pause", lambda *arguments, **options: 5.0)
+    monkeypatch.setattr("sqlqueue._consumer.search_budget.Budget.pause", lambda *arguments, **options: 5.0)
     assert fleet.wait() == ["b"]
 
 
@@ -312,7 +312,7 @@ def wake_a_job_of_a_second_queue(fleet, monkeypatch, first, second):
     fleet.work(1)
     assert fleet.wait() == ["b"]
     with monkeypatch.context() as patch:
-        patch.setattr("sqlqueue._consumer.budget.Budget.pause", lambda *arguments, **options: 5.0)
+        patch.setattr("sqlqueue._consumer.search_budget.Budget.pause", lambda *arguments, **options: 5.0)
         return fleet.wait()
 
 

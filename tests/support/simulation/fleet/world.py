@@ -89,7 +89,7 @@ class FleetWorld(World):
 
         patch.setattr(kind, "oldest_snapshot", ask_and_pretend)
         patch.setattr("sqlqueue._database.patches.pools.time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
-        patch.setattr("sqlqueue._database.patches.keeping.time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
+        patch.setattr("sqlqueue._database.patches.connection_reuse.time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
         patch.setattr("sqlqueue._database.schema.lru_cache", lambda maxsize: cache)  # each worker has statements of its own
         self.notifications.install(patch)
 

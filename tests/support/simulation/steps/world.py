@@ -51,7 +51,7 @@ class FlowWorld(World):
         super()._replace_real_waits(patch)
         time = SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep)
         patch.setattr("sqlqueue._execution.steps.history.time", time)
-        patch.setattr("sqlqueue._execution.patience.time", time)
+        patch.setattr("sqlqueue._execution.write_retries.time", time)
         simulate_async_jobs(patch, self.scheduler)
 
     @property

@@ -22,7 +22,7 @@ __all__ = ["account"]  # a fixture
 
 
 def place_of(worker):
-    place = worker.services.pulse.place(worker.services.listener.idle)
+    place = worker.services.status_query.place(worker.services.listener.idle)
     return place.rank, place.size
 
 
@@ -57,7 +57,7 @@ def test_a_schedule_is_checked_although_the_workers_idea_of_the_time_is_a_little
     with SteppedWorker(queue) as worker:
         services = worker.services
         services.controls.run()
-        outlook = services.pulse.overview.schedules
+        outlook = services.status_query.overview.schedules
         due = datetime.fromtimestamp(worker.now + outlook.clock_offset + due_in, UTC)
         with statements_of(own_database(queue).engine) as sent:
             services.scheduler.try_to_run(services.stopping, outlook._replace(first_due=due))
@@ -95,7 +95,7 @@ def test_reads_keep_their_connection_over_a_pause_and_replace_it_if_it_is_lost(d
         return own_database(fresh).read(lambda connection: connection.scalar(sa.text("SELECT pg_backend_pid()")), autocommit=True)
 
     clock = SimpleNamespace(now=time.monotonic())
-    monkeypatch.setattr("sqlqueue._database.patches.keeping.time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr("sqlqueue._database.patches.connection_reuse.time", SimpleNamespace(monotonic=lambda: clock.now))
     with Queue(database.url) as fresh:
         first = session()
         checkouts = []
@@ -157,8 +157,8 @@ def test_idle_workers_take_turns_to_sweep_and_to_search_for_stalls(queue):
         worker.stalled |= {"claimer", "steering"}
 
         def counts_in_a_fleet_of(size):
-            overview = worker.services.pulse.overview._replace(taken_at=math.inf, places={Idle.POLLING: fleet_policy.Place(0, size)})
-            worker.services.pulse._overview = overview
+            overview = worker.services.status_query.overview._replace(taken_at=math.inf, places={Idle.POLLING: fleet_policy.Place(0, size)})
+            worker.services.status_query._overview = overview
             with statements_of(own_database(queue).engine) as sent:
                 worker.advance(120)
             return [sum(words in text for text, _ in sent) for words in ("sqlqueue_finished_jobs.expires_at", "sqlqueue_batch_changes.id")]
@@ -195,7 +195,7 @@ def test_a_pause_is_obeyed_although_the_overview_cannot_be_read(account, queue):
 
         account.administrator.give("SELECT", "sqlqueue_stored_schedules")
         worker.advance(32)
-        assert worker.services.pulse.overview is not None
+        assert worker.services.status_query.overview is not None
 
 
 def test_a_slow_overview_is_read_less_often_than_the_controls(queue):
@@ -235,4 +235,4 @@ def test_a_locked_row_of_a_worker_does_not_delay_the_pulse_of_another(queue, eng
     with SteppedWorker(queue, name="a"), SteppedWorker(queue, name="b") as second:
         with holding(engine, lock_of(tables_of(queue).workers)):
             second.services.controls.run()
-        assert second.services.pulse.has_peers
+        assert second.services.status_query.has_peers

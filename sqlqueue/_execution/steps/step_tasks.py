@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from sqlqueue._execution.async_handlers.cancellation import anyio_shield
 from sqlqueue._model.runs.handler_run import HandlerRun
 
-__all__ = ["Flights"]
+__all__ = ["StepTasks"]
 
 T = TypeVar("T")
 
@@ -20,7 +20,7 @@ CHECK_INTERVAL = 0.25
 """Seconds between the checks whether a run has timed out or lost its job, while a cancelled step may finish."""
 
 
-class Flights:
+class StepTasks:
     """
     The tasks in which the steps of one run are under way.
     """

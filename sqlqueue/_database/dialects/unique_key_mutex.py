@@ -2,10 +2,10 @@
 Lets one transaction at a time take a unique key on InnoDB.
 
 An INSERT that meets a row locks it in shared mode. If that row has been deleted or has expired, the transaction then
-needs it exclusively, and two that do so are a deadlock. The turnstile is a named lock that is held from the INSERT
+needs it exclusively, and two that do so are a deadlock. The mutex is a named lock that is held from the INSERT
 until the key is taken or known to be a duplicate. It is not held until the commit, so duplicates still share the row.
 
-It only prevents deadlocks. The row's lock keeps the key unique, so a push may always go on without the turnstile.
+It only prevents deadlocks. The row's lock keeps the key unique, so a push may always go on without the mutex.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from sqlqueue._database.errors import error_codes
 
 from .base import driver_connection, text
 from .mysql import NOWAIT, try_lock
-from .orphans import NOT_SUPPORTED
+from .orphaned_transactions import NOT_SUPPORTED
 
-__all__ = ["Turnstile", "note_locked", "turnstile_for"]
+__all__ = ["KeyMutex", "key_mutex_for", "note_locked"]
 
 MAX_WAIT = 3
-"""Seconds to wait at the turnstile. InnoDB cannot see this wait, so it finds a deadlock that includes it this late."""
+"""Seconds to wait for the mutex. InnoDB cannot see this wait, so it finds a deadlock that includes it this late."""
 MAX_WAIT_WITH_KEYS = 1
 """The same for a transaction that has locked other keys, which makes a deadlock likelier. MySQL takes whole seconds."""
 IS_USABLE = "sqlqueue_turnstile"
@@ -42,9 +42,9 @@ _RELEASE_PREVIOUS = f"RELEASE_LOCK({_NAME.format('previous')})"
 _locked_keys: WeakKeyDictionary[sa.RootTransaction, set[str]] = WeakKeyDictionary()
 
 
-class Turnstile:
+class KeyMutex:
     """
-    The turnstiles of a table's keys, of which a connection holds at most one.
+    The mutexes of a table's keys, of which a connection holds at most one.
     """
 
     def __init__(self, connection: sa.Connection, table: sa.Table) -> None:
@@ -53,17 +53,17 @@ class Turnstile:
         self._current: str | None = None
         self._previous: str | None = None
 
-    def enter(self, key: str) -> str | sa.TextClause:
+    def acquire(self, key: str) -> str | sa.TextClause:
         """
-        Return the value to insert for a key. The INSERT then leaves the last key's turnstile and waits at this one's,
+        Return the value to insert for a key. The INSERT then releases the last key's mutex and waits for this one's,
         which takes no round trip.
         """
         connection = self._connection
         if not _is_usable(connection):
             return key
         locked = _locked_by(connection)
-        if key in locked:  # whoever is in the turnstile may be waiting for this transaction
-            self.leave()
+        if key in locked:  # whoever holds the mutex may be waiting for this transaction
+            self.release()
             return key
         max_wait = MAX_WAIT_WITH_KEYS if locked else MAX_WAIT
         locked.add(key)
@@ -79,7 +79,7 @@ class Turnstile:
             values["leaving"] = self._previous
         return self._bound(f"IF(CONCAT_WS('', {calls}) = '', :entering, :entering)", **values)
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """
         Release the named lock. If that fails, discard the connection, because a rollback would not release it.
         """
@@ -100,11 +100,11 @@ class Turnstile:
 
     def _enter_at_once(self, key: str) -> None:
         """
-        Enter without waiting. If the turnstile is occupied, lock the row exclusively or fail.
+        Acquire the mutex without waiting. If it is held, lock the row exclusively or fail.
 
         This takes a statement of its own, because the row is locked before the INSERT here.
         """
-        self.leave()
+        self.release()
         self._current = key
         if not self._connection.scalar(self._bound(f"SELECT {_ACQUIRE}", entering=key, max_wait=0)):
             try_lock(self._connection, self._table, {"key": key}, shared=False)
@@ -116,23 +116,23 @@ class Turnstile:
 
 
 @contextmanager
-def turnstile_for(connection: sa.Connection, table: sa.Table) -> Iterator[Turnstile]:
+def key_mutex_for(connection: sa.Connection, table: sa.Table) -> Iterator[KeyMutex]:
     """
-    Take keys of this table inside the block. Where no turnstile is needed or possible, it sends nothing.
+    Take keys of this table inside the block. Where no mutex is needed or possible, it sends nothing.
     """
-    turnstile = Turnstile(connection, table)
+    mutex = KeyMutex(connection, table)
     try:
-        yield turnstile
+        yield mutex
     except BaseException:
         with suppress(Exception):  # the caller needs the first error
-            turnstile.leave()
+            mutex.release()
         raise
-    turnstile.leave()
+    mutex.release()
 
 
 def note_locked(connection: sa.Connection, keys: Iterable[str]) -> None:
     """
-    Record that this transaction has locked the rows of these keys, so that it skips their turnstiles.
+    Record that this transaction has locked the rows of these keys, so that it skips their mutexes.
     """
     if database_of(connection.dialect).locks_duplicates:
         _locked_by(connection).update(keys)

@@ -22,7 +22,7 @@ from sqlqueue._database.versions import serves_older_releases
 
 from .holds import start_hold
 from .journal import FORWARDED, OWNER, Entry
-from .releases import WITHOUT_JOURNAL, has_worker_of
+from .older_workers import WITHOUT_JOURNAL, has_worker_of
 
 __all__ = ["SnapshotWatch"]
 

@@ -9,12 +9,12 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-__all__ = ["Stalls"]
+__all__ = ["BlockedThreads"]
 
 HELD_UP = "its thread is held up, probably by a log handler or a listener"
 
 
-class Stalls:
+class BlockedThreads:
     """
     Times what the threads do. Any thread may ask for the results.
     """

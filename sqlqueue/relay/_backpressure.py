@@ -13,12 +13,12 @@ from contextlib import contextmanager
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.logs import LOG_AGAIN_AFTER, log
 
-__all__ = ["Throttle"]
+__all__ = ["Backpressure"]
 
 MAX_WAIT = 1.0  # seconds for which a chunk may occupy a slot without sending
 
 
-class Throttle:
+class Backpressure:
     """
     Admits `connections` chunks at once.
 
@@ -56,7 +56,7 @@ class Throttle:
         return time.monotonic() - self._down_at
 
     @contextmanager
-    def turn(self) -> Iterator[None]:
+    def admit(self) -> Iterator[None]:
         """
         Wait briefly for permission to send a chunk.
 

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sqlqueue._admin.fleet.workers import Idle, count_peers
-from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.repairs import waits_in_use
+from sqlqueue._consumer.search_budget import Budget
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of, now
 from sqlqueue._database.controls import list_controls, requests_to_workers
 from sqlqueue._database.queue_database import QueueDatabase
@@ -30,7 +30,7 @@ from sqlqueue._schedules.outlook import Outlook, outlook_columns
 from sqlqueue._worker.policy.fleet import ALONE, Place
 from sqlqueue._worker.settings import Settings
 
-__all__ = ["Overview", "Pulse"]
+__all__ = ["Overview", "StatusQuery"]
 
 VALID_FOR = 2.0  # seconds; the next overview is due after at most 1.25
 RETRY_PAUSE = 60.0
@@ -50,7 +50,7 @@ class Overview(NamedTuple):
 
 
 @dataclass(eq=False)
-class Pulse:
+class StatusQuery:
     """
     The steering thread calls `read`. Any thread may ask the rest.
     """
@@ -82,12 +82,12 @@ class Pulse:
         overview = self.overview
         return ALONE if overview is None else overview.places.get(idle, ALONE)
 
-    def has_had_turn(self, since: float, now: float, length: float) -> bool:
+    def has_had_slice(self, since: float, now: float, length: float) -> bool:
         """
-        `Place.has_had_turn` in the larger fleet. A busy worker takes the turns that it would have if it were idle.
+        `Place.has_had_slice` in the larger fleet. A busy worker keeps the time slices that it would have if idle.
         """
         place = max(self.place(Idle.NOTIFIED), self.place(Idle.POLLING), key=lambda place: place.size)
-        return place.has_had_turn(since, now, length)
+        return place.has_had_slice(since, now, length)
 
     def read(self, *, with_overview: bool) -> dict[str, str | None]:
         """

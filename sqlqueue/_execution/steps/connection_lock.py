@@ -10,14 +10,14 @@ from typing import TypeVar
 
 from sqlqueue._model.runs.handler_run import HandlerRun
 
-__all__ = ["DatabaseTurns"]
+__all__ = ["ConnectionLock"]
 
 T = TypeVar("T")
 
 
-class DatabaseTurns:
+class ConnectionLock:
     """
-    Lets the steps of a run use the database in turn, so they hold one connection and cannot deadlock each other.
+    Lets the steps of a run use the database one at a time, so they hold one connection and cannot deadlock each other.
     """
 
     def __init__(self, run: HandlerRun) -> None:

@@ -14,17 +14,17 @@ from sqlqueue._database.controls import CANCEL, RESTART, TERMINATE, controls_und
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._features.workflows.nesting import Stop, stopped_batches
 from sqlqueue._lifecycle.revoking import revocation_keys
-from sqlqueue._worker.idle.pulse import Pulse
+from sqlqueue._worker.idle.status_query import StatusQuery
 from sqlqueue._worker.pipeline.in_flight import InFlight
 from sqlqueue.errors import LockTimeout
 
-__all__ = ["STEER_EVERY", "Steering"]
+__all__ = ["STEER_EVERY", "ControlRequests"]
 
 STEER_EVERY = 1.0
 
 
 @dataclass(eq=False)
-class Steering:
+class ControlRequests:
     """
     Applies pauses, cancellations and restarts.
 
@@ -35,7 +35,7 @@ class Steering:
     """
 
     _database: QueueDatabase
-    _pulse: Pulse
+    _status_query: StatusQuery
     _finder: Finder
     _in_flight: InFlight
     _restart: Callable[[], object]
@@ -54,7 +54,7 @@ class Steering:
         """
         database = self._database
         tables = self._database.tables
-        controls = self._pulse.read(with_overview=with_overview)
+        controls = self._status_query.read(with_overview=with_overview)
         paused = paused_queues(controls)
         if self._finder.pause(paused):
             self._wake()
