@@ -37,7 +37,7 @@ from .sections import check_publishable
 from .servers import BenchServers
 
 RESULTS = Path(__file__).parent / "results"
-WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W8", "W9")
+WORKLOADS = ("push", "drain", "transactional", "latency", "long-queue", "idle", "mixed", "options")
 PROC = Path("/proc/self/stat")  # where Linux counts the CPU time of a process
 ORDER = ("postgresql", "mysql", "mariadb", "sqlite")
 
@@ -87,9 +87,9 @@ class Bench:
             contestants = [self.contestant(name, entry, finished) for entry in entries]
             run_rounds(name, contestants, self.sizes, self.figures)
         for entry in entries:
-            if entry.label == OURS and "W5" in self.workloads:
+            if entry.label == OURS and "long-queue" in self.workloads:
                 self.grow(name, self.url(name, entry))
-        if "W6" in self.workloads and PROC.exists():
+        if "idle" in self.workloads and PROC.exists():
             for entry in entries:
                 if entry.label == OURS or (entry.pushes and not entry.shares_tables):
                     self.sleepers.append(self.sleeper(name, entry))
@@ -100,7 +100,7 @@ class Bench:
         try:
             growth.backlog(self.asked.rows, self.asked.runs)
         except DBAPIError as error:  # as a full disk; what was measured before is not to be lost for it
-            print(f"\nthe rest of W5 is left out: {error.orig}")
+            print(f"\nthe rest of the long-queue workload is left out: {error.orig}")
         finally:
             growth.close()
 
@@ -156,18 +156,18 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m benchmarks", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", choices=NAMES, action="append", help="this database; repeatable")
     parser.add_argument(
-        "--workload", choices=WORKLOADS, action="extend", nargs="+", help="these workloads (W2 is the filling of W3); repeatable"
+        "--workload", choices=WORKLOADS, action="extend", nargs="+", help="these workloads (drain includes the bulk push); repeatable"
     )
     parser.add_argument("--contestant", action="extend", nargs="+", default=[], metavar="NAME", help="only these, by name or a part of it")
     parser.add_argument("--against", action="append", default=[], metavar="COMMIT", help="also run this commit of sqlqueue; repeatable")
     parser.add_argument("--runs", type=int, default=5, help="rounds, of which the median is taken (default: %(default)s)")
     parser.add_argument("--jobs", type=int, default=30_000, help="jobs that the fast contestants drain (default: %(default)s)")
-    parser.add_argument("--writing", type=int, default=5_000, help="jobs that write a row each in W3t (default: %(default)s)")
+    parser.add_argument("--writing", type=int, default=5_000, help="transactional jobs, which write a row each (default: %(default)s)")
     parser.add_argument("--pushes", type=int, default=400, help="jobs that are pushed one by one (default: %(default)s)")
-    parser.add_argument("--wakes", type=int, default=200, help="latency samples per round in W4 (default: %(default)s)")
-    parser.add_argument("--mixed", type=int, default=2_000, help="jobs per round in W8 (default: %(default)s)")
-    parser.add_argument("--rows", type=int, default=1_000_000, help="the large backlog of W5 (default: %(default)s)")
-    parser.add_argument("--silence", type=float, default=60, help="seconds of W6 (default: %(default)s)")
+    parser.add_argument("--wakes", type=int, default=200, help="latency samples per round (default: %(default)s)")
+    parser.add_argument("--mixed", type=int, default=2_000, help="jobs of mixed durations per round (default: %(default)s)")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="jobs in the long queue (default: %(default)s)")
+    parser.add_argument("--silence", type=float, default=60, help="seconds that the idle workers get no job (default: %(default)s)")
     parser.add_argument("--no-peers", action="store_true", help="neither install nor measure other queues")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
     parser.add_argument(

@@ -8,7 +8,7 @@ from html import escape
 from typing import Any
 
 from .arena import OURS, RAW, RAW_LARGE
-from .rounds import w3
+from .rounds import drain_title
 
 WIDTH, LEFT, RIGHT = 780, 220, 90
 BAR, STEP, HEAD = 14, 20, 38
@@ -35,7 +35,8 @@ def draw(report: dict[str, Any]) -> str:
     parts: list[str] = []
     top = 34
     for database, run in report.items():
-        figures = sorted((figure for figure in run["figures"] if figure["workload"] == w3(1)), key=lambda figure: -figure["median"])
+        drains = [figure for figure in run["figures"] if figure["workload"] == drain_title(1)]
+        figures = sorted(drains, key=lambda figure: -figure["median"])
         if figures:
             parts.append(panel(f"{NAMES[database]} {run['version']}", figures, top))
             origin = f"median of {run['options']['runs']}, {run['cores']} cores, {run['date']}; {run['disk']}"

@@ -297,7 +297,7 @@ def is_published(database: str, entry: Entry, load: Load, size: int, sizes: Sequ
 
 
 def make_plans(asked: argparse.Namespace, entries: Sequence[Entry]) -> list[Plan]:
-    """In the order in which they run: the contestants take turns at each size."""
+    """In the order in which they run: all contestants at one size, and then at the next."""
     is_selective = not (asked.full or asked.kinds or asked.delays)
     has_all = asked.full or is_selective
     kinds = asked.kinds or ([*KINDS, BURST] if has_all else ["plain"])

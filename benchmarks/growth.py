@@ -1,5 +1,5 @@
 """
-W5: what a claim costs when there are very many jobs.
+The workload `long-queue`: what a claim costs when there are very many jobs.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ CLAIMS = 41
 
 class Growth:
     """
-    Our queue and a loop by hand that take turns at claiming from the same table.
+    Our queue and a loop by hand that claim alternately from the same table.
     """
 
     def __init__(self, database: str, url: str, figures: Figures) -> None:
@@ -33,14 +33,14 @@ class Growth:
         self.engine = engine_for(url)
 
     def backlog(self, rows: int, rounds: int) -> None:
-        few, many = (f"W5 claim of {GROUP} among {count:,}" for count in (FEW, rows))
+        few, many = (f"long-queue, claim of {GROUP} among {count:,}" for count in (FEW, rows))
         for workload, count in ((few, FEW), (many, rows)):
             for number in range(rounds):
                 if count == FEW or not number:  # a round hardly shortens the long queue
                     self.ours.clear()
                     self.fill(count)
                 self.measure(workload)
-        self.figures.compare(self.database, f"W5 {rows:,} to {FEW:,}", many, few)
+        self.figures.compare(self.database, f"long-queue, {rows:,} to {FEW:,}", many, few)
         self.ours.clear()
 
     def push(self, count: int) -> None:

@@ -1,5 +1,5 @@
 """
-W6: what a worker costs that has nothing to do. All databases are silent at the same time, so that a round takes the silence once.
+The workload `idle`: what an idle worker costs. All databases are silent at the same time, so that a round takes the silence once.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from .figures import Figures
 from .stamps import Reader
 
 WINDOW = 15.0
-W6 = "W6 idle after {silence:.0f} s, "
+TITLE = "idle after {silence:.0f} s, "
 
 
 @dataclass(slots=True)
@@ -46,7 +46,7 @@ def measure_idle(sleepers: Sequence[Sleeper], silence: float, figures: Figures) 
     time.sleep(max(silence - WINDOW, 0))
     before = [one.spent() for one in sleepers]
     time.sleep(WINDOW)
-    prefix = W6.format(silence=silence)
+    prefix = TITLE.format(silence=silence)
     for one, (cpu, statements, transactions) in zip(sleepers, before, strict=True):
         cpu_after, statements_after, transactions_after = one.spent()
         label = one.contestant.entry.short

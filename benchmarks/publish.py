@@ -16,7 +16,7 @@ from typing import Any
 from .arena import CORE, OURS, OURS_ASYNC, RAW_LARGE, ROOT
 from .chart import NAMES, draw
 from .figures import number
-from .rounds import CHUNKED, KEPT, ON_ENGINE, PLAIN, W1S, W3T, W4, w3
+from .rounds import CHUNKED, KEPT, LATENCY, ON_ENGINE, PLAIN, PUSH_ON_SQLALCHEMY, TRANSACTIONAL, drain_title
 from .sections import check_publishable, replace_section, table
 
 DATA = ROOT / "benchmarks/results/figures.json"
@@ -24,29 +24,29 @@ CHART = ROOT / "docs/images/benchmarks.svg"
 README = ROOT / "README.md"
 PGQUEUER, CELERY = "pgqueuer, groups of 500", "Celery on Redis"
 DISK = "each commit waits for the disk"
-SINGLE_SAMPLE = "then latency"  # of W6: too noisy to publish
+SINGLE_SAMPLE = "then latency"  # of the idle worker: too noisy to publish
 Report = dict[str, dict[str, Any]]  # one run for each database
 
 # Title, whom it is compared with, and the workload and contestant of both.
 RATIOS = (
-    *(("drain, 1 process", other, (w3(1), OURS), (w3(1), other)) for other in (RAW_LARGE, CORE)),
-    ("push", "Core", (W1S, OURS), (W1S, "Core")),
-    ("transactional jobs", "Core", (W3T, OURS), (W3T, "Core")),
-    ("transactional jobs on the application's engine", "Core", (ON_ENGINE.title, OURS), (W3T, "Core")),
-    ("chunked with a loop", "transactional jobs", (CHUNKED.title, OURS), (W3T, OURS)),
+    *(("drain, 1 process", other, (drain_title(1), OURS), (drain_title(1), other)) for other in (RAW_LARGE, CORE)),
+    ("push", "Core", (PUSH_ON_SQLALCHEMY, OURS), (PUSH_ON_SQLALCHEMY, "Core")),
+    ("transactional jobs", "Core", (TRANSACTIONAL, OURS), (TRANSACTIONAL, "Core")),
+    ("transactional jobs on the application's engine", "Core", (ON_ENGINE.title, OURS), (TRANSACTIONAL, "Core")),
+    ("chunked with a loop", "transactional jobs", (CHUNKED.title, OURS), (TRANSACTIONAL, OURS)),
     ("drain with `keep`", "without it", (KEPT.title, OURS), (PLAIN.title, OURS)),
-    ("drain with async handlers", "plain handlers", (w3(1), OURS_ASYNC), (w3(1), OURS)),
+    ("drain with async handlers", "plain handlers", (drain_title(1), OURS_ASYNC), (drain_title(1), OURS)),
 )
 # Title: the name of its rows in the table of the peers, and its workloads.
 SECTIONS = {
-    "Drain": ("drain", ("W3 drain",)),
-    "Transactional jobs": ("transactional", ("W3t",)),
-    "Kept, ordered and limited jobs": ("options", ("W9",)),
-    "Push": ("push", ("W1", "W2")),
-    "Latency of an idle worker": ("idle latency", ("W4",)),
-    "Latency with mixed durations": ("mixed durations", ("W8",)),
-    "A long queue": ("long queue", ("W5",)),
-    "Cost of an idle worker": ("idle", ("W6",)),
+    "Drain": ("drain", ("drain",)),
+    "Transactional jobs": ("transactional", ("transactional",)),
+    "Kept, ordered and limited jobs": ("options", ("options",)),
+    "Push": ("push", ("push", "bulk push")),
+    "Latency of an idle worker": ("idle latency", ("latency",)),
+    "Latency with mixed durations": ("mixed durations", ("mixed",)),
+    "A long queue": ("long queue", ("long-queue",)),
+    "Cost of an idle worker": ("idle", ("idle",)),
 }
 LOAD = ("arrivals", "samples")  # these describe the load, so they stand below a table
 
@@ -70,7 +70,8 @@ def publish(new: Report) -> None:
 
 def headline(run: dict[str, Any]) -> str:
     drain, writing, wait = (
-        {label: figure["median"] for label, figure in figures_of(run, workload).items()} for workload in (w3(1), W3T, f"{W4}, p50")
+        {label: figure["median"] for label, figure in figures_of(run, workload).items()}
+        for workload in (drain_title(1), TRANSACTIONAL, f"{LATENCY}, p50")
     )
     text = (
         f"On {run['cores']} cores with PostgreSQL, one worker drains about {round(drain[OURS], -2):,.0f} no-op jobs a second: "
@@ -97,7 +98,7 @@ def measured(report: Report, prefixes: tuple[str, ...]) -> Iterator[tuple[str, s
     for name, run in report.items():
         for figure in run["figures"]:
             if figure["workload"].startswith(prefixes) and not figure["workload"].endswith(SINGLE_SAMPLE):
-                yield name, figure["workload"].partition(" ")[2].split(", ", 1)[-1], figure
+                yield name, figure["workload"].split(", ", 1)[-1], figure
 
 
 def is_peer(run: dict[str, Any], figure: dict[str, Any]) -> bool:

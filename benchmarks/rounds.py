@@ -1,5 +1,5 @@
 """
-W1 to W4, W8 and W9: measured in rounds, in which the contestants take turns at each workload, so that a slow minute affects all of them.
+All workloads but `long-queue` and `idle`. Each round runs a workload for every contestant, so that a slow minute affects all of them.
 """
 
 from __future__ import annotations
@@ -15,10 +15,13 @@ from .figures import Figures
 from .mix import RATE, WORKERS
 from .stamps import Reader
 
-W1, W2, W4 = "W1 push, peers on their bare driver", "W2 bulk push", "W4 latency when idle"
-W1S = "W1 push, all through SQLAlchemy"
-W8 = "W8 wait with mixed durations"
-W3T = "W3t drain, each job writes a row"
+# The titles of figures. The part after the first comma labels the figure's row on the page.
+PUSH_ON_DRIVER = "push, peers on their bare driver"
+PUSH_ON_SQLALCHEMY = "push, all through SQLAlchemy"
+BULK_PUSH = "bulk push"
+TRANSACTIONAL = "transactional, each job writes a row"
+LATENCY = "latency"
+MIXED = "mixed"
 LEAST = 200  # jobs, however slow a contestant is
 LEAST_FOR_P99 = 300  # samples; with fewer, one or two outliers decide it
 
@@ -48,91 +51,95 @@ class Kind:
     share: float = 1.0
     ordered_by: str | None = None
 
+    @property
+    def workload(self) -> str:
+        return self.title.partition(",")[0]
 
-ON_ENGINE = Kind("W3t drain, on the application's engine", "work_writing", {"on_our_engine": False})
-CHUNKED = Kind("W3t drain, chunked with a loop", "work_chunked", share=4)
-PLAIN = Kind("W9 drain, no option", "work_with", size="jobs")
-KEPT = Kind("W9 drain, `keep`", "work_with", {"keep": 3600}, size="jobs")
+
+ON_ENGINE = Kind("transactional, on the application's engine", "work_writing", {"on_our_engine": False})
+CHUNKED = Kind("transactional, chunked with a loop", "work_chunked", share=4)
+PLAIN = Kind("options, no option", "work_with", size="jobs")
+KEPT = Kind("options, `keep`", "work_with", {"keep": 3600}, size="jobs")
 KINDS = (
     ON_ENGINE,
-    Kind("W3t drain, one order key", "work_writing", share=0.5, ordered_by="key"),
+    Kind("transactional, one order key", "work_writing", share=0.5, ordered_by="key"),
     CHUNKED,
     PLAIN,
     KEPT,
-    Kind("W9 drain, one order key", "work_with", share=0.5, ordered_by="key"),
-    Kind("W9 drain, `limit=1`", "work_with", {"limit": 1}, share=0.5),
+    Kind("options, one order key", "work_with", share=0.5, ordered_by="key"),
+    Kind("options, `limit=1`", "work_with", {"limit": 1}, share=0.5),
 )
 
 
-def w3(processes: int) -> str:
-    return f"W3 drain, {processes} process{'es' if processes > 1 else ''}"
+def drain_title(processes: int) -> str:
+    return f"drain, {processes} process{'es' if processes > 1 else ''}"
 
 
 def run_rounds(database: str, contestants: Sequence[Contestant], sizes: Sizes, figures: Figures) -> None:
-    turns = list(contestants)
+    lineup = list(contestants)
     for _ in range(sizes.runs):
         print(".", end="", flush=True)
-        if "W1" in sizes.workloads:
-            each(turns, lambda entry: entry.pushes, partial(push, database=database, count=sizes.pushes, figures=figures))
-        for processes in sizes.processes if "W3" in sizes.workloads else ():
+        if "push" in sizes.workloads:
+            each(lineup, lambda entry: entry.pushes, partial(push, database=database, count=sizes.pushes, figures=figures))
+        for processes in sizes.processes if "drain" in sizes.workloads else ():
             each(
-                turns,
+                lineup,
                 lambda entry, count=processes: count in entry.processes,
                 partial(drain, database=database, most=sizes.jobs, processes=processes, figures=figures),
             )
-        if "W3t" in sizes.workloads:
-            each(turns, lambda entry: entry.writes, partial(drain_writing, database=database, most=sizes.writing, figures=figures))
-        for kind in (kind for kind in KINDS if kind.title.split()[0] in sizes.workloads):
-            each(turns, lambda entry: entry.is_default, partial(drain_kind, database=database, kind=kind, sizes=sizes, figures=figures))
-        if "W4" in sizes.workloads:
+        if "transactional" in sizes.workloads:
+            each(lineup, lambda entry: entry.writes, partial(drain_writing, database=database, most=sizes.writing, figures=figures))
+        for kind in (kind for kind in KINDS if kind.workload in sizes.workloads):
+            each(lineup, lambda entry: entry.is_default, partial(drain_kind, database=database, kind=kind, sizes=sizes, figures=figures))
+        if "latency" in sizes.workloads:
             # Without NOTIFY, the hand-written loop would only measure its own polling interval.
             each(
-                turns,
+                lineup,
                 lambda entry: entry.waits and (entry.module != "by_hand" or database == "postgresql"),
                 partial(wake, database=database, count=sizes.wakes, figures=figures),
             )
-        if "W8" in sizes.workloads:
+        if "mixed" in sizes.workloads:
             each(
-                turns,
+                lineup,
                 lambda entry: entry.waits and entry.module != "by_hand",
                 partial(mixed, database=database, count=sizes.mixed, figures=figures),
             )
-        turns = [*turns[1:], *turns[:1]]
+        lineup = [*lineup[1:], *lineup[:1]]
     for processes in sizes.processes[1:]:
-        figures.compare(database, f"W3 {processes} processes to 1", w3(processes), w3(1))
-    for workload in (W4, W8):
+        figures.compare(database, f"speedup, {processes} processes to 1", drain_title(processes), drain_title(1))
+    for workload in (LATENCY, MIXED):
         add_percentiles(database, workload, contestants, figures)
 
 
-def each(turns: list[Contestant], wanted: Callable[[Entry], bool], measure: Callable[[Contestant], None]) -> None:
+def each(lineup: list[Contestant], wanted: Callable[[Entry], bool], measure: Callable[[Contestant], None]) -> None:
     """A peer that fails is left out from then on, with what it said; where we fail or a loop by hand, the benchmark does."""
-    for one in [one for one in turns if wanted(one.entry)]:
+    for one in [one for one in lineup if wanted(one.entry)]:
         try:
             measure(one)
         except RuntimeError as error:
             if one.entry.environment is None:
                 raise
             print(f"\n{one.entry.label} is left out from here on: {error}")
-            turns.remove(one)
+            lineup.remove(one)
 
 
 def push(one: Contestant, database: str, count: int, figures: Figures) -> None:
     one.ask("clear")
-    figures.add(database, W1, one.entry.short, "jobs/s", count / one.ask("push_each", count))
+    figures.add(database, PUSH_ON_DRIVER, one.entry.short, "jobs/s", count / one.ask("push_each", count))
     if one.entry.module != "by_hand":
         one.ask("clear")
-        figures.add(database, W1S, one.entry.short, "jobs/s", count / one.ask("push_each_sqlalchemy", count))
+        figures.add(database, PUSH_ON_SQLALCHEMY, one.entry.short, "jobs/s", count / one.ask("push_each_sqlalchemy", count))
 
 
 def drain(one: Contestant, database: str, most: int, processes: int, figures: Figures) -> None:
-    """From the first start to the last settlement, of workers that find the queue full. Filling it is W2."""
+    """From the first start to the last settlement, of workers that find the queue full. Filling it is the bulk push."""
     jobs = max(int(most * one.entry.share), LEAST)
     one.ask("clear")
     took = one.ask("push_bulk", jobs)
     one.ask("analyze")
     if processes == 1 and one.entry.pushes:
-        figures.add(database, W2, one.entry.short, "jobs/s", jobs / took)
-    figures.add(database, w3(processes), one.entry.label, "jobs/s", jobs / emptied(one, jobs, one.start(processes)))
+        figures.add(database, BULK_PUSH, one.entry.short, "jobs/s", jobs / took)
+    figures.add(database, drain_title(processes), one.entry.label, "jobs/s", jobs / emptied(one, jobs, one.start(processes)))
 
 
 def drain_writing(one: Contestant, database: str, most: int, figures: Figures) -> None:
@@ -140,7 +147,7 @@ def drain_writing(one: Contestant, database: str, most: int, figures: Figures) -
     one.ask("clear")
     one.ask("push_bulk", most)
     one.ask("analyze")
-    figures.add(database, W3T, one.entry.short, "jobs/s", most / emptied(one, most, one.start(1, "work_writing")))
+    figures.add(database, TRANSACTIONAL, one.entry.short, "jobs/s", most / emptied(one, most, one.start(1, "work_writing")))
 
 
 def drain_kind(one: Contestant, database: str, kind: Kind, sizes: Sizes, figures: Figures) -> None:
@@ -182,7 +189,7 @@ def wake(one: Contestant, database: str, count: int, figures: Figures) -> None:
     finally:
         one.stop()
     latencies = [(moment - sent[number]) * 1000 for number, moment in stamps.found if number in sent]
-    figures.add(database, W4, one.entry.short, "ms", *latencies)
+    figures.add(database, LATENCY, one.entry.short, "ms", *latencies)
 
 
 def mixed(one: Contestant, database: str, count: int, figures: Figures) -> None:
@@ -199,9 +206,9 @@ def mixed(one: Contestant, database: str, count: int, figures: Figures) -> None:
         one.wait_for(stamps, count + 2 * warm_up)
     finally:
         one.stop()
-    figures.add(database, W8, one.entry.short, "ms", *((moment - sent[number]) * 1000 for number, moment in stamps.found if number >= 0))
+    figures.add(database, MIXED, one.entry.short, "ms", *((moment - sent[number]) * 1000 for number, moment in stamps.found if number >= 0))
     # A producer that cannot keep the rate gives its workers an easier task, so the rate is shown.
-    figures.add(database, f"{W8}, arrivals", one.entry.short, "jobs/s", (count - 1) / (sent[count - 1] - sent[0]))
+    figures.add(database, f"{MIXED}, arrivals", one.entry.short, "jobs/s", (count - 1) / (sent[count - 1] - sent[0]))
 
 
 def add_percentiles(database: str, workload: str, contestants: Sequence[Contestant], figures: Figures) -> None:

@@ -88,7 +88,7 @@ class Contestant:
 
     @contextlib.contextmanager
     def group_pusher(self) -> Iterator[Callable[[range], object]]:
-        """A function that pushes and commits jobs of that kind with these numbers. They take turns at so many `keys`."""
+        """A function that pushes and commits jobs of that kind with these numbers. They go round-robin to so many `keys`."""
         raise NotImplementedError
 
     def work_in_fleet(self, stamp: Callable[[int], None], url: str) -> None:

@@ -99,7 +99,7 @@ def test_the_page_is_measured_on_a_commit_and_has_only_its_sections(monkeypatch,
 @pytest.mark.slow
 def test_every_kind_of_job_is_drained(tmp_path):
     code = f"import pathlib, benchmarks.__main__ as bench; bench.RESULTS = pathlib.Path({str(tmp_path)!r}); bench.main()"
-    options = "--only sqlite --workload W3t W9 --contestant sqlqueue --runs 1 --jobs 200 --writing 50"
+    options = "--only sqlite --workload transactional options --contestant sqlqueue --runs 1 --jobs 200 --writing 50"
     subprocess.run([sys.executable, "-c", code, *options.split()], cwd=publish.ROOT, check=True)
     (result,) = tmp_path.glob("*.json")
     assert {figure["workload"] for figure in json.loads(result.read_text())["sqlite"]["figures"]} > {kind.title for kind in KINDS}
