@@ -89,14 +89,14 @@ class Figures:
         ]
 
     def table(self, database: str) -> str:
-        lines = [f"  {'':<40}{'':<38}{'median':>10} {'':<7}{'least':>10}{'most':>10}{'ours is better by':>19}"]
+        lines = [f"  {'':<44}{'':<38}{'median':>10} {'':<7}{'least':>10}{'most':>10}{'ours is better by':>19}"]
         workload = ""
         for figure in self.of(database):
             shown, workload = figure.workload if figure.workload != workload else "", figure.workload
             ratio = self.ratio(figure)
             numbers = "".join(number(value) for value in (min(figure.values), max(figure.values)))
             better = "" if ratio is None else f"{ratio:.2f}"
-            lines.append(f"  {shown:<40}{figure.contestant:<38}{number(figure.median)} {figure.unit:<7}{numbers}{better:>19}")
+            lines.append(f"  {shown:<44}{figure.contestant:<38}{number(figure.median)} {figure.unit:<7}{numbers}{better:>19}")
         return "\n".join(lines)
 
 
