@@ -112,6 +112,7 @@ nav:
           - reference/edge-cases/testing.md
   - Background:
       - background/guarantees.md
+      - background/stability.md
       - background/claiming.md
       - background/benchmarks.md
   - Contributors:
