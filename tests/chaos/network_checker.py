@@ -165,7 +165,7 @@ def check_ends(evidence):
         if job.id in evidence.failed:
             yield Violation("failed", evidence.failed[job.id], job)
         elif job.gone is None:
-            yield Violation("left", "is still in the jobs table", job)
+            yield Violation("left", "N1 is still in the jobs table", job)
         elif not job.times("end"):
             yield Violation("lost", "is gone, but no run has come to its end", job)
 
@@ -212,7 +212,7 @@ def check_attempts(evidence):
         elif cut_workers and job.lock and job.lock.startswith("row") and len(evidence.sharing[job.lock]) > 1:
             allowed += 1  # InnoDB's lock timeout is shorter than the bound, and is the handler's own error
         if job.is_long and (used > 1 or len(job.times("start")) > 1):
-            yield Violation("long", "a healthy run was ended", job)
+            yield Violation("long", "N2 a healthy run was ended", job)
         elif used > allowed:
             yield Violation("attempts", f"has used {used} attempts, and {allowed} are allowed", job)
 
@@ -222,7 +222,7 @@ def check_waits(evidence):
         wait = evidence.longest_wait(job)
         check, bound = ("stuck", BOUND) if wait.after_cut else ("held up", HICCUP)
         if wait.seconds > bound:
-            yield Violation(check, f"stood still for {wait.seconds:.1f} s from {clock(wait.since)}, and {bound:g} s are allowed", job)
+            yield Violation(check, f"N4 stood still for {wait.seconds:.1f} s from {clock(wait.since)}, and {bound:g} s are allowed", job)
 
 
 def check_exits(evidence):

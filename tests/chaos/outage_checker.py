@@ -128,7 +128,7 @@ def check_steps(evidence, job):
 def check_recovery(evidence, job):
     bound = evidence.lease + RECOVERY
     if job.was_killed and evidence.recovery(job) > bound:
-        yield Violation("stuck", f"came back {evidence.recovery(job):.1f} s after the database, and {bound:g} s are allowed", job)
+        yield Violation("stuck", f"N4 came back {evidence.recovery(job):.1f} s after the database, and {bound:g} s are allowed", job)
 
 
 def check_keys(evidence):

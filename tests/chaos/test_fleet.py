@@ -78,6 +78,6 @@ def test_each_job_starts_within_a_second_while_one_worker_is_left(server, tmp_pa
     starts = [line.split() for line in journal.read_text().splitlines()]
     assert Counter(int(id) for id, *_ in starts) == Counter(due_times.keys())
     waits = sorted(float(at) - due_times[int(id)] for id, at, _ in starts)
-    assert waits[-1] < LONGEST_WAIT + SLACK
-    assert len({pid for *_, pid in starts}) >= WORKERS - 1, "the jobs are spread over the workers"
+    assert waits[-1] < LONGEST_WAIT + SLACK, "W7 a job has waited although a worker was idle"
+    assert len({pid for *_, pid in starts}) >= WORKERS - 1, "C13 the jobs are not spread over the workers"
     print(f"{len(starts)} jobs waited {waits[len(waits) // 2]:.3f} s in the median and {waits[-1]:.3f} s at most, {dict(blows)}")

@@ -36,7 +36,7 @@ LATENESS = 0.5
 def check_rate(times, rate):
     earliest = times[0]  # of the next start, if all had been on time
     for start in times:
-        assert start >= earliest - LATENESS, f"more than {rate} starts a second"
+        assert start >= earliest - LATENESS, f"R2 more than {rate} starts a second"
         earliest = max(earliest, start) + 1 / rate
 
 

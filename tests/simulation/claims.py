@@ -77,7 +77,7 @@ def accept_removals(model: Model, seen: Snapshot) -> None:
     """Remove the jobs that a claim has failed or skipped, each for a valid reason. One removal can be the reason for the next."""
     for job in [job for job in model.jobs if job.plan.label in seen.failed]:
         reason = str(seen.failed[job.plan.label].reason)
-        assert reason in reasons_to_fail(model, job), f"W7 a job failed without cause: {job}, {reason}"
+        assert reason in reasons_to_fail(model, job), f"A1 a job failed without cause: {job}, {reason}"
         model.fail(job, reason)
     while gone := [job for job in model.jobs if job.id and job.plan.label not in seen.jobs]:
         skipped = [job for job in gone if is_due(model, job) and is_halted(job, ignore_stop=job.retried or job.has_run)]
@@ -110,7 +110,7 @@ def check_start(
     )
     assert has_slots(job, alive), f"I3 a limit was exceeded: {job}"
     assert not is_key_busy(job, alive), f"I3 two jobs of an order key run at once: {job}"
-    assert not must_wait_for_old_job(model, job, alive), f"P3 a job started before the one that it replaces had ended: {job}"
+    assert not must_wait_for_old_job(model, job, alive), f"U1 a job started before the one that it replaces had ended: {job}"
     assert job.plan.ordered_by is None or job.may_have_turn, f"O1 a job started out of turn: {job}"
     # A job that was parked between two attempts may come back with either of its due times.
     rank = queues.index(job.plan.queue), -job.plan.priority, job.first_due if may_be_parked(job) else job.due

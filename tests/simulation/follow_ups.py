@@ -13,7 +13,7 @@ class FollowUps(Machine):
     def check(self, seen: Snapshot) -> None:
         super().check(seen)
         found, expected = sorted(job.headers["label"] for job in seen.follow_ups), sorted(plan.label for _, plan in self.model.follow_ups)
-        assert found == expected, f"I1 the on_failure jobs are wrong: {found}, not {expected}"
+        assert found == expected, f"F4 the on_failure jobs are wrong: {found}, not {expected}"
         own = {"state": "waiting", "attempts": 0, "max_attempts": 9, "priority": 0, "deadline": None, "ordered_by": None, "batch": None}
         for job in seen.follow_ups:
             checks.compare("I2 an on_failure job", job.headers["label"], job, **own, headers={"label": job.headers["label"]})
@@ -32,7 +32,7 @@ class FollowUps(Machine):
             while self.system.application.followed_up:
                 handler = self.system.application.followed_up.pop()
                 matches = [(id, plan) for id, plan in waiting if (id, plan.label) == (handler.context.failure_of, handler.label)]
-                assert matches, f"I2 an on_failure job has a wrong `failure_of`: {handler.label} has {handler.context.failure_of}"
+                assert matches, f"F4 an on_failure job has a wrong `failure_of`: {handler.label} has {handler.context.failure_of}"
                 checks.check_delivery(handler, matches[0][1], timeout=None)
                 waiting.remove(matches[0])
 

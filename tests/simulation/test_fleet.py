@@ -45,7 +45,7 @@ def check_seeds(run, seeds):
 def check_waits(fleet, alone, queue=None):
     allowed = MAX_SLOWDOWN * alone.median_wait() + 2 * fleet.plan.latency
     assert fleet.median_wait(queue) <= allowed, (
-        f"the median wait is {fleet.median_wait(queue):.4f} s, and {alone.median_wait():.4f} s alone"
+        f"W7 the median wait is {fleet.median_wait(queue):.4f} s, and {alone.median_wait():.4f} s alone"
     )
 
 
@@ -58,10 +58,10 @@ def check_like_one_worker(run, kind="plain", *, notify=True):
     fleet = run(replace(plan, members=plan.members * SIZE))
     check_waits(fleet, alone)
     if is_due_later:  # every worker has to learn when the job is due
-        assert fleet.median_wait() < poll_policy.MIN_POLL, f"the median wait is {fleet.median_wait():.4f} s"
+        assert fleet.median_wait() < poll_policy.MIN_POLL, f"W7 the median wait is {fleet.median_wait():.4f} s"
     else:
         polls = [world.trickle_costs["transactions", "polls"] for world in (fleet, alone)]
-        assert polls[0] <= MAX_POLL_FACTOR * polls[1], f"the fleet has polled {polls[0]} times, and one worker {polls[1]} times"
+        assert polls[0] <= MAX_POLL_FACTOR * polls[1], f"W9 the fleet has polled {polls[0]} times, and one worker {polls[1]} times"
 
 
 def check_last_idle_worker(run, fault):
@@ -86,7 +86,7 @@ def check_spread(run, irregularity=0.5):
     world = run(Plan((Member(concurrency=80),) * 5, job_seconds=LONG, seconds=8, irregularity=irregularity))
     running = [worker.running for worker in world.workers]
     share = sum(running) / len(running)
-    assert all(share / 3 <= jobs <= 2 * share for jobs in running), f"the workers run {running} long jobs"
+    assert all(share / 3 <= jobs <= 2 * share for jobs in running), f"C13 the workers run {running} long jobs"
 
 
 def check_sweeps(run):
@@ -98,7 +98,7 @@ def check_sweeps(run):
     fleet = sweeps(4)
     assert alone
     for task, number in alone.items():
-        assert number / 3 <= fleet.get(task, 0) <= 2 * number, f"the sweep of {task} has sent {fleet.get(task, 0)}, and alone {number}"
+        assert number / 3 <= fleet.get(task, 0) <= 2 * number, f"W9 the sweep of {task} has sent {fleet.get(task, 0)}, and alone {number}"
 
 
 @pytest.mark.slow

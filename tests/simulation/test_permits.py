@@ -1,5 +1,6 @@
 """
-Rate limits, circuit breakers and replacing pushes keep their guarantees in the simulation. See README.md in this folder.
+Rate limits, circuit breakers and replacing pushes keep their guarantees in the simulation (R1, R2, U1, U2).
+See README.md in this folder.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ def wake_known_jobs(self, info, timer, head, this_tick, wake=ticks.Tick._wake):
     return wake(self, info, timer, head, this_tick) if self._timer_set.registry.knows(head.name) else ticks.Decision(info, None)
 
 
-UNUSED, OVERTAKEN, LATE = "R1 permits go unused", "R1 .* has overtaken", "U1 a replacement is late"
+UNUSED, OVERTAKEN, LATE = "R1 permits go unused", "R1 .* has overtaken", "U2 a replacement is late"
 FAULTS = {
     "waiters ignore priorities": ("one_rate", "sqlqueue._features.waiting.waiters.RANKS_PER_PRIORITY", 0, OVERTAKEN),
     "fair keys take no turns": (
@@ -119,7 +120,7 @@ FAULTS = {
         lambda *arguments: True,
         OVERTAKEN,
     ),
-    "a burst is too large": ("one_rate", "sqlqueue._features.waiting.throttles.permits.first_permit", one_more_permit, "R1 .* is exceeded"),
+    "a burst is too large": ("one_rate", "sqlqueue._features.waiting.throttles.permits.first_permit", one_more_permit, "R2 .* is exceeded"),
     "no timer fires": ("one_rate", "sqlqueue._features.waiting.throttles.timers.TimerSet.update", nothing, UNUSED),
     "nobody takes over": (
         "paused_tenants",
@@ -147,7 +148,7 @@ FAULTS = {
         UNUSED,
     ),
     "an old pause stays": ("changed_pause", "sqlqueue.middleware.exceptions.shorten_pause", nothing, UNUSED),
-    "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R1 .* starts during"),
+    "a pause is ignored": ("breaker", "sqlqueue.middleware.exceptions.read_pause", lambda *_, breaker: (0, False), "R2 .* starts during"),
     "one item is woken for a chunk": (
         "chunks",
         "sqlqueue._features.waiting.throttles.wake_order.WakeOrder.choose",

@@ -1,5 +1,5 @@
 """
-Workers with different code come and go. Each due time is pushed at most once, and if not at all, the log says so.
+Workers with different code come and go. Each due time is pushed at most once, and if not at all, the log says so (S1).
 """
 
 import json

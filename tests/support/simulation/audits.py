@@ -181,7 +181,7 @@ def check_end(world: World) -> None:
         assert job.state != "planned" or may_be_duplicate or job.follows or job.callback_of, f"I1 {job} was pushed and never seen"
     written = Counter(row.label for row in tables.all_of("effects"))
     done = Counter(job.label for job in history.jobs.values() if job.is_transactional and _has_committed(job))
-    assert written == done, f"C9 transactional handlers have not written exactly once: {(written - done) + (done - written)}"
+    assert written == done, f"C12 transactional handlers have not written exactly once: {(written - done) + (done - written)}"
     check_batches(world)
     for table in tables:
         left = [row for row in tables.all_of(table) if not _is_retained(world, table, row._asdict())]

@@ -303,7 +303,7 @@ class Commit:
             assert failure.payload == row.payload, f"F1 C6 the payload of {job} has changed in the failed table"
             if job.batch is not None:
                 job.batch.has_failed = True
-        assert not (job.is_message and state == "done") or job.has_arrived, f"I1 {job} is done, and has never arrived"
+        assert not (job.is_message and state == "done") or job.has_arrived, f"W13 {job} is done, and has never arrived"
         job.state, job.failure, job.row, job.lease, job.is_abandoned, job.changed_at = state, failure, None, None, False, self.now
         self._note(f"failed as {failure.reason}" if failure else state, job)
 
@@ -323,7 +323,7 @@ class Commit:
                 assert row.attempts >= row.max_attempts or job.is_not_repeated, f"C4 {job} has failed with attempts left"
             case "deadline_exceeded":
                 assert not job.is_discarded_if_late, f'C5 {job} has failed in spite of on_deadline="discard"'
-                assert (row.deadline or math.inf) <= self.now, f"W7 {job} has failed for a deadline that it could still meet"
+                assert (row.deadline or math.inf) <= self.now, f"W12 {job} has failed for a deadline that it could still meet"
             case reason:
                 assert reason == job.handler == DAMAGED, f"I1 {job} has failed as {reason} without a run"
 

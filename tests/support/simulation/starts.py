@@ -31,7 +31,7 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         began = thread.step_began if job.until_started else now
         lease = _lease_of(worker, job, began - 3 * world.preemption)
         assert context is None or context.attempt == lease.attempt, f"C3 {job} starts as attempt {context.attempt}, not {lease.attempt}"
-        assert began <= (lease.row.deadline or math.inf) + RESOLUTION + 3 * world.preemption, f"W7 {job} starts after its deadline"
+        assert began <= (lease.row.deadline or math.inf) + RESOLUTION + 3 * world.preemption, f"W12 {job} starts after its deadline"
         _check_steering(world, lease, began)
         _check_neighbours(world, lease, call)
         _check_series(world, lease)
@@ -139,7 +139,7 @@ def _check_precedence(world: World, worker: Worker, job: Job) -> None:
                 overtaken[other] = first = worker.overtaken.get(other, now)
                 since = 0 if other.may_wait and not job.leases[-1].is_handover else first
                 waited = now - max(since, other.changed_at, other.row.available_at, history.open_since(other.queue))
-                assert waited < TWO_SECONDS, f"W7 C2 {job} starts before {other}, which has precedence and has waited for {waited:.3f} s"
+                assert waited < TWO_SECONDS, f"W7 {job} starts before {other}, which has precedence and has waited for {waited:.3f} s"
     worker.overtaken = overtaken
 
 

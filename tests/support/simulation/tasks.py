@@ -143,7 +143,7 @@ def check_start(world: World, lease: Lease) -> None:
     if job.revoked_at < math.inf:
         assert lease.claimed_at <= job.revoked_at, f"T3 {job} starts although it was revoked before its claim"
         is_late = job.revoked_at < now - TWO_SECONDS and lease.worker.is_healthy(lease.claimed_at)
-        assert not is_late, f"T3 {job} starts {now - job.revoked_at:.3f} s after it was revoked"
+        assert not is_late, f"W7 {job} starts {now - job.revoked_at:.3f} s after it was revoked"
 
 
 def check_row(job: Job, row: Row) -> None:

@@ -42,7 +42,7 @@ def audit(world: PermitWorld) -> None:
                     could_start.setdefault((world.needs(job), job.unique, worker if has_own_rate else None), (job, worker))
     for group, (job, worker) in could_start.items():
         ledger.unused[group] = audits = [at for at in ledger.unused[group] if at > now - WINDOW] + [now]
-        problem = "U1 a replacement is late" if job.follows else "R1 permits go unused"
+        problem = "U2 a replacement is late" if job.follows else "R1 permits go unused"
         unused = len(audits) * AUDIT_EVERY
         assert unused <= world.scenario.max_unused, f"{problem}: {job} could have started on {worker}, also at {audits[0]:.3f}"
 

@@ -100,7 +100,7 @@ def check_start(world: PermitWorld, call: Call, attempt: int) -> None:
     world.scheduler.note(f"starts {call.jobs} priority={first.priority} fair_by={first.fair_by} {first.queue} {first.tenant}")
     call.started = now
     if not world.is_unknown(first):  # else a new worker may have had it before
-        assert attempt <= 1 + len(first.calls) + first.lapses, f"R1 waiting has used attempts: {first} starts with attempt {attempt}"
+        assert attempt <= 1 + len(first.calls) + first.lapses, f"R2 waiting has used attempts: {first} starts with attempt {attempt}"
     order.check_start(world, call)
     for rate in call.kind.rates:
         _check_rate(world, call, rate)
@@ -156,7 +156,7 @@ def _check_rate(world: PermitWorld, call: Call, rate: Rate) -> None:
     earliest = sorted((at for at, other in usage.permits if other == era), reverse=True)
     for count, since in enumerate(earliest, 1):
         assert count <= burst + (now - since + CLOCK_STEP) / interval, (
-            f"R1 {rate} is exceeded: {count} starts with permits since {since:.3f}"
+            f"R2 {rate} is exceeded: {count} starts with permits since {since:.3f}"
         )
 
 
@@ -168,7 +168,7 @@ def read_pause(world: PermitWorld) -> None:
             world.scheduler.note(f"the breaker pauses until {until:.3f}")
             world.history.reached["pause of a breaker"] += 1
             lengths = [kind.breaker.pause for kind in world.all_kinds() if kind.breaker]
-            assert any(0 <= length + CLOCK_STEP - (until - now) < PERMIT_LASTS for length in lengths), f"R1 a pause lasts until {until}"
+            assert any(0 <= length + CLOCK_STEP - (until - now) < PERMIT_LASTS for length in lengths), f"R2 a pause lasts until {until}"
             ledger.pause = Pause(now, until)
         elif is_pause and until < ledger.pause.until and world.era != BEFORE:
             ledger.pause = ledger.pause._replace(until=until)
@@ -177,7 +177,7 @@ def read_pause(world: PermitWorld) -> None:
 def _check_pause(world: PermitWorld, call: Call) -> None:
     read_pause(world)
     pause = world.ledger.pause
-    assert not (pause.seen_at < call.entered and call.started < pause.until - CLOCK_STEP), f"R1 {call.jobs} starts during {pause}"
+    assert not (pause.seen_at < call.entered and call.started < pause.until - CLOCK_STEP), f"R2 {call.jobs} starts during {pause}"
 
 
 def leftovers(world: PermitWorld) -> list[object]:

@@ -35,7 +35,7 @@ def end_receive(world: FlowWorld, flow: Flow, step: Step, row: Any) -> None:
     reached["several values"] += len(values) > 1
     step.accepted = values.pop(0) if values else None
     received = json.loads(row.result) if row.state == "done" else None
-    assert received == step.accepted, f"D2 {step} has received {received}, not {step.accepted}"
+    assert received == step.accepted, f"D4 {step} has received {received}, not {step.accepted}"
     if received is not None and mailbox.last_receive is not None:
         reached["value for a later job"] += mailbox.last_receive not in flow.steps
         reached["value after a timeout"] += mailbox.last_receive.accepted is None
@@ -48,7 +48,7 @@ def check_values(world: FlowWorld) -> None:
     rows = [row for row in world.tables.all_of("signals") if row.name in mailboxes and row.state == "sent"]
     stored = sorted((row.name, json.loads(row.value)) for row in rows)
     expected = sorted((key, value) for key, mailbox in mailboxes.items() for value in mailbox.values)
-    assert stored == expected, f"D2 the mailboxes have lost or gained values: {set(stored) ^ set(expected)}"
+    assert stored == expected, f"D4 the mailboxes have lost or gained values: {set(stored) ^ set(expected)}"
 
 
 def is_contested(world: FlowWorld, flow: Flow) -> bool:
