@@ -19,7 +19,7 @@ LEASE = 1
 
 @pytest.mark.parametrize(("when", "attempt"), [("before_commit", 2), ("after_commit", 1)])
 def test_a_process_that_is_killed_beside_its_commit(site: Site, when: str, attempt: int) -> None:
-    """What counts is whether the database has committed: then the job is gone, or else it runs again."""
+    """C12: what counts is whether the database has committed: then the job is gone, or else it runs again."""
     (id,) = site.push("write_and_die", 1, {"when": when})
     victim = site.start(concurrency=2, lease=LEASE)
     assert victim.wait() == -signal.SIGKILL

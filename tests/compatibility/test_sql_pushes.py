@@ -22,6 +22,7 @@ ARGUMENTS = ("it's \\ é", datetime(2027, 1, 31, 14, 30, tzinfo=UTC), Decimal("1
 
 
 def test_the_statements_and_triggers_of_1_0_push_their_jobs(fresh_database):
+    """P6: from a database client, and from a trigger."""
     done("migrate", "--url", fresh_database.url)
     type_into_client(fresh_database, (FOLDER / f"{fresh_database.name.replace('mariadb', 'mysql')}.sql").read_text())
     ran = []

@@ -242,6 +242,7 @@ def open_transactions(observer: Engine) -> int:
 
 
 def test_no_transaction_stays_open_between_operations(queue: Queue, observer: Engine) -> None:
+    """C10: the transactions of the queue are short."""
     put(observer, queue, 4, payload="{}")
     put(observer, queue, payload="[]")
     done, failed, released, kept = queue.claim(limit=5)

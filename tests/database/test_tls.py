@@ -180,6 +180,7 @@ def check(url, certificates, monkeypatch):
 @POSTGRESQL
 @pytest.mark.parametrize("name", POSTGRESQL_SET_UPS)
 def test_postgresql_is_verified_by_ca_and_host_name(check, name):
+    """W8: the queue verifies the server as the application does."""
     check(name, POSTGRESQL_SET_UPS[name])
 
 

@@ -31,6 +31,7 @@ def failed_items(queue, observer):
 @pytest.mark.parametrize("max_attempts", [1, 5])
 @pytest.mark.parametrize(("count", "good"), [(5, [3]), (50, range(9, 50, 10)), (100, [41]), (100, [])])
 def test_good_items_among_many_bad_ones_are_done(queue, observer, count, good, max_attempts):
+    """A1 and A2 for the items of a chunk."""
     bad = sorted(set(range(count)) - set(good))
     record = recorder(queue, bad=bad, max_attempts=max_attempts)
     push(queue, record, range(count))

@@ -184,6 +184,7 @@ def test_a_broken_policy_waits_as_the_default_does(queue: Queue, policy: Any) ->
 
 
 def test_context_variables_do_not_reach_the_next_job(queue: Queue) -> None:
+    """H2 for context variables."""
     seen: list[str] = []
 
     def handler() -> None:

@@ -55,6 +55,7 @@ def add_sound_job(queue, db, id=2):
 @pytest.mark.parametrize("option", ["current_session", "session_factory"])
 @pytest.mark.parametrize("is_flushed", [False, True])
 def test_the_next_job_does_not_commit_the_writes_of_one_that_has_raised(queue, engine, notes, caplog, option, is_flushed):
+    """H2 for scoped sessions."""
     db = scoped_session(sessionmaker(engine))
     with Queue(engine, **{option: db}) as shop:
 

@@ -60,6 +60,7 @@ each_question = pytest.mark.parametrize("is_lost", ASKING.values(), ids=ASKING)
 @each_question
 @pytest.mark.parametrize("in_step", [False, True])
 def test_the_job_runs_again_although_its_lease_is_renewed_afterwards(shop, outage, is_lost, in_step):
+    """W11: the skipped work is done by a second run."""
     fetched = []
 
     def crawl(context: JobContext):

@@ -79,6 +79,8 @@ def test_cancelled_damaged_and_deleted_jobs_do_not_count(queue, observer, pay):
 
 
 def test_the_failure_and_the_push_are_one_transaction(queue, observer, pay):
+    """F4: neither is written without the other."""
+
     def refuse(connection):
         raise RuntimeError("the worker dies here")
 

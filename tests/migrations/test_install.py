@@ -527,6 +527,7 @@ def test_autogenerate_leaves_the_next_version_to_install(fresh_database: Databas
 
 @pytest.mark.parametrize("template", ["%%(year)d", "revision", "%%(rev).0sx", "%%(year)d/%%(slug).0sx"])
 def test_a_file_template_without_the_revision_never_overwrites_a_file(project: Project, tables: Tables, template: str) -> None:
+    """H3: the user's revision stays as it is."""
     if "/" in template and ALEMBIC < (1, 18):
         pytest.skip("this Alembic creates no folders for revisions")
     project.set_option("file_template", template)

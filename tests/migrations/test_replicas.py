@@ -21,6 +21,7 @@ from tests.support.workers import PATIENCE, Gate, eventually
 @pytest.mark.parametrize("before", [0, 1])
 @pytest.mark.parametrize("level", [None, "SERIALIZABLE", "AUTOCOMMIT"])
 def test_one_replica_migrates_and_the_others_wait(fresh_database, before, level, caplog):
+    """H3 for migrations."""
     url = create_version_1(fresh_database.url) if before else fresh_database.url
     arguments = {"timeout": 0} if fresh_database.name == "sqlite" else {}
     first, other = (sa.create_engine(url, poolclass=sa.NullPool, isolation_level=level, connect_args=arguments) for _ in range(2))

@@ -22,6 +22,7 @@ SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
 
 def test_a_worker_that_cannot_settle_is_not_healthy_although_it_claims(queue, database, caplog):
+    """N3 in the log and in the commands."""
     queue.job(name="note")(lambda: None)
     push(queue, "note")
 
@@ -66,6 +67,7 @@ def test_the_answers_of_other_threads_do_not_hide_a_wait(queue):
 @pytest.mark.parametrize("options", [{}, {"fair_by": "tenant"}], ids=["plain", "fair"])
 @pytest.mark.parametrize("slowness", [1, 20])
 def test_after_slow_answers_a_job_that_was_due_yesterday_starts_within_seconds(queue, slowness, options):
+    """N2: a pause that follows from a measured duration is bounded."""
     runs = []
     queue.job(name="note")(lambda: runs.append(1))
 

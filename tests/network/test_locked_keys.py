@@ -70,6 +70,7 @@ def cut_claim(database, queue):
 @pytest.mark.sampled
 @pytest.mark.parametrize(("name", "options"), [("limited", {}), ("ordered", {"ordered_by": "a"})])
 def test_only_the_jobs_of_that_key_wait(queue, observer, runs, cut_claim, name, options, caplog):
+    """N4: the locks of a worker that is cut off delay no other jobs."""
     push(queue, name, **options)
     roll_back = cut_claim()
     push(queue, name, 12, **options)

@@ -174,6 +174,7 @@ def test_a_ping_of_a_pooled_connection_has_a_deadline_and_costs_no_attempt(queue
 
 @pytest.mark.drivers({"postgresql": ["url", "async asyncpg"], "mysql": ["url"], "mariadb": ["async aiomysql"]})
 def test_a_long_statement_and_an_idle_transaction_are_left_alone(queue, network, database, account, driver):
+    """N2: a healthy handler is not ended."""
     far, attempts = queue_through(network, driver), []
 
     def work(context, session):
@@ -202,6 +203,7 @@ def test_an_answer_that_waits_for_a_blocked_event_loop_is_no_silence(queue, netw
 
 
 def test_a_statement_on_a_kept_connection_has_a_deadline(network, monkeypatch, caplog):
+    """N2: the queue's own waits have a deadline."""
     monkeypatch.setattr(connection_reuse, "PING_AFTER_IDLE", 3600)
     with queue_through(network, "url") as far:
         send = partial(own_database(far).write, lambda connection: connection.exec_driver_sql("SELECT 4711").scalar(), autocommit=True)

@@ -40,6 +40,7 @@ def frozen(database, queue, *, isolation_level=None, lease=600):
 
 
 def test_its_job_and_its_order_key_go_on_and_it_costs_one_attempt(database, queue, observer, account, attempts, caplog):
+    """N1 for a transactional job whose locks its next run needs."""
     with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
         healthy.services.vanished.session_silence = 600
         push(queue, "pay", ordered_by="account")
@@ -74,6 +75,7 @@ def test_its_locks_are_freed_whatever_statements_other_sessions_run(database, qu
 
 @pytest.mark.databases("postgresql")
 def test_a_job_whose_row_it_has_locked_runs_elsewhere(database, queue, observer, account, attempts):
+    """N1 for a job that no claim can take until its lock is freed."""
     with SteppedWorker(queue) as healthy, frozen(database, queue, isolation_level="REPEATABLE READ", lease=2) as lost:
         time.sleep(2.1)
         miss_heartbeats(observer, queue, lost, 46)

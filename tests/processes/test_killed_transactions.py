@@ -69,6 +69,7 @@ def assert_unlocked(observer, stock):
 @pytest.mark.sampled
 @pytest.mark.parametrize(("how", "pages"), [("cancel", 0), ("cancel", 1), ("shutdown", 0)])
 def test_the_statement_of_a_killed_handler_ends(host, observer, stock, how, pages):
+    """H4: no statement or lock is left."""
     id = host.push("hang", {"pages": pages})
     program = host.work("--app jobs:queue --shutdown-timeout 0.1")
     eventually(lambda: is_running(observer))

@@ -137,6 +137,7 @@ def slow_updates():
 @pytest.mark.parametrize("stores", ["what comes before it", "nothing"])
 @pytest.mark.parametrize("position", [0, 37])
 def test_a_message_that_breaks_the_connection_holds_up_only_its_key(queue, observer, stores, position):
+    """A2 and A3 for messages."""
     events = queue.relay("events", broker := Brittle(position, stores), backoff=Fixed(600))
     with queue.begin() as session:
         queue.push_many(session, [events.bind("orders", number, key=str(number % 50)) for number in range(100)])

@@ -41,6 +41,7 @@ def pushing(queue, engine, *jobs):
 
 @pytest.mark.parametrize("shape", ["job", "chain", "batch"])
 def test_only_the_schedule_whose_unique_job_is_being_pushed_waits(queue, engine, observer, single, plain, *, add, shape, caplog):
+    """A3 for schedules."""
     add("a", "@daily", {"job": (job := single.bind(1)), "chain": chain(job, plain.bind()), "batch": batch([job])}[shape])
     add("b", "@daily", plain.bind())
     add("c", "@daily", single.bind(2))

@@ -46,6 +46,7 @@ def test_run_once_runs_one_job_of_all_shards(queue, write):
 
 
 def test_a_shard_that_is_down_is_named_stops_no_other_and_is_served_when_it_is_back(engines, tmp_path, caplog):
+    """A3 for shards."""
     late = sa.create_engine(f"sqlite:///{tmp_path}/late.db")
     with Queue(shards={"late": late, **engines}) as queue:
         write = queue.job(name="write")(shop.write)

@@ -90,6 +90,7 @@ def test_the_text_log_names_the_job_of_a_line(host: Host) -> None:
 
 @pytest.mark.parametrize(("options", "setup"), [("", ""), ("--isolated", ""), ("--processes 1", ""), ("", "logging.basicConfig(level=20)")])
 def test_every_line_is_json_and_names_its_job(host: Host, options: str, setup: str) -> None:
+    """H2 for logging."""
     lines = [json.loads(line) for line in talk(host, f"--log-format json {options}", setup).splitlines()]
     # Sorted: a child writes some lines itself, and passes others to the worker.
     of_job = sorted((line for line in lines if line["logger"] != "sqlqueue"), key=lambda line: (line["logger"], line["message"]))
@@ -177,6 +178,7 @@ def test_what_a_handler_prints_is_written_at_once(host: Host, monkeypatch: pytes
 def test_the_metrics_of_handlers_are_served_and_summed(
     host: Host, monkeypatch: pytest.MonkeyPatch, options: str, has_directory: bool
 ) -> None:
+    """H2 for metrics."""
     if has_directory:
         monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(host.folder))
     host.push("count")

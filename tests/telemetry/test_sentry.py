@@ -207,6 +207,7 @@ def test_only_the_bad_item_of_a_chunk_is_reported(host: Host) -> None:
 
 
 def test_an_error_inside_sentry_changes_no_outcome(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    """W3 for telemetry."""
     monkeypatch.setenv("BROKEN_HOOK", "1")
     id = host.push("flaky", max_attempts=1)
     run(host, WORK)

@@ -42,6 +42,7 @@ def attempts(observer, queue):
 
 @pytest.mark.parametrize("given", ["url", "engine"])
 def test_after_a_burst_a_worker_holds_two_connections_at_most(account, queue, monkeypatch, given):
+    """H1: the budget of an idle worker."""
     theirs = sa.create_engine(account.url)
     own, gate = account.queue(theirs if given == "engine" else None), Gate()
 

@@ -43,6 +43,7 @@ def test_within_the_lease_no_prefetched_job_that_has_started_runs_again(queue, r
 
 
 def test_the_prefetched_jobs_of_a_dead_worker_come_back_when_the_lease_ends(queue, runs):
+    """N1 and N4 for a worker that has died."""
     with SteppedWorker(queue, lease=300) as dead:
         prefetch_all(dead)
         Clock(queue).advance(280)

@@ -63,6 +63,7 @@ def test_an_outcome_that_cannot_be_written_takes_no_other_with_it(queue, observe
 
 @pytest.mark.parametrize("where", [("WorkerHost", "call"), ("Slots", "run"), ("Slots", "put"), ("Repairs", "follow_up")], ids=".".join)
 def test_a_fault_between_the_claim_and_the_handler_costs_no_attempt(queue, observer, sound, monkeypatch, where):
+    """A2 for a fault of sqlqueue."""
     push(queue, "sound", 6, max_attempts=3)
     monkeypatch.setattr(getattr(internals, where[0]), where[1], bug)
     for _ in range(3):

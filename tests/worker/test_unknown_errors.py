@@ -51,6 +51,7 @@ def test_an_outcome_outlasts_the_outage(queue, code):
 
 
 def test_the_worker_stops_after_five_minutes(queue):
+    """W5: a worker does not wait for its database for ever."""
     with SteppedWorker(queue) as worker, answering(queue, UNKNOWN), pytest.raises(UnusableDatabase, match="no statement has succeeded"):
         pass_time(worker, 400)
 

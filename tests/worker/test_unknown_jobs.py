@@ -77,6 +77,8 @@ def test_a_worker_that_does_not_stay_uses_the_attempt(queue, new, work):
 
 
 def test_a_handler_that_raises_that_error_itself_uses_its_attempt(queue):
+    """A4: an error that only looks like the worker's fault is the job's own."""
+
     @queue.job(name="report", max_attempts=1)
     def report():
         raise UnknownJob("another job")

@@ -370,6 +370,7 @@ class Raising(logging.Handler):
 
 
 def test_a_log_handler_that_raises_changes_nothing(queue: Queue) -> None:
+    """W3 for logging."""
     loggers = [logging.getLogger(name) for name in ("sqlqueue", "sqlqueue.jobs")]
     handler = Raising()
     levels = [logger.level for logger in loggers]

@@ -312,6 +312,7 @@ def test_a_job_that_was_written_after_its_deadline_is_retried_without_one(queue:
 
 
 def test_two_operators_who_retry_one_job_at_once_make_one_job(queue: Queue, observer: Engine) -> None:
+    """F2 and H3 for retries."""
     put(observer, queue, 5)
     ids = fail(queue, limit=5)
     counts = in_threads(4, lambda number: queue.failed.retry(id=ids))

@@ -108,6 +108,7 @@ async def test_handlers_share_the_engine_of_the_application_and_nothing_is_lost(
 
 
 async def test_a_plain_handler_that_starts_its_own_loop_gets_no_connection_of_another(shop):
+    """W8: no connection is used on a foreign event loop."""
     opened_on, used_on = {}, []
     sa.event.listen(shop.engine.sync_engine, "connect", lambda driver, _: opened_on.update({driver: asyncio.get_running_loop()}))
     sa.event.listen(shop.engine.sync_engine, "checkout", lambda driver, *_: used_on.append(opened_on[driver] is asyncio.get_running_loop()))
@@ -468,6 +469,8 @@ async def test_at_the_shutdown_timeout_handlers_are_cancelled_and_then_the_lifes
 
 @on_sqlite
 async def test_what_a_request_needs_leaves_the_loop_free_while_the_database_is_slow(shop):
+    """W8: async calls do not block the application's loop."""
+
     @shop.job()
     async def handle(): ...
 

@@ -56,6 +56,7 @@ def test_a_serialization_failure_uses_no_attempt(queue, engine, observer, when):
 
 
 def test_a_handler_that_always_conflicts_fails_in_the_end_whichever_worker_runs_it(queue, engine, observer):
+    """A2 and A4: free retries are bounded, and their count is stored with the job."""
     attempts = []
 
     @queue.job(name="job", max_attempts=2, backoff=Fixed(1))

@@ -24,6 +24,7 @@ def leased(observer, queue):
 @both_kinds
 @pytest.mark.parametrize("nests", [False, True])
 async def test_a_request_gets_a_connection_while_jobs_hold_all_they_may(open_shop, observer, kind, nests):  # noqa: F811  # a fixture
+    """H1: headroom in a shared pool."""
     shop, go, holding = open_shop(), asyncio.Event(), []
 
     @shop.job(kind, max_attempts=1)

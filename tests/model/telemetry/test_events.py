@@ -560,6 +560,7 @@ def test_finals_are_told_in_the_order_of_settlement_and_before_the_worker_ends(q
 
 @pytest.mark.parametrize("handler", [lambda: None, raises], ids=["done", "raises"])
 def test_a_listener_that_raises_changes_no_outcome(queue: Queue, observer: Engine, handler: Callable[[], Any]) -> None:
+    """W3 for listeners of jobs."""
     queue.job(name="tested", max_attempts=2, backoff=Fixed(0))(handler)
     push(queue, "tested", 5)
 
@@ -710,6 +711,8 @@ def test_a_worker_that_never_reached_its_database_has_not_started() -> None:
 
 
 def test_listeners_of_a_worker_that_raise_do_not_stop_it(queue: Queue, note: sqlqueue.Job[[], None]) -> None:
+    """W3 for listeners of the worker."""
+
     @queue.on(WorkerEvent)
     def broken(event: WorkerEvent) -> None:
         sys.exit(1)

@@ -123,6 +123,7 @@ def own_bytes() -> int:
 
 @pytest.mark.slow
 def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
+    """W6, by the objects and bytes that are left."""
     crowd.run(ROUND)  # caches fill, pools open what they need
     tracemalloc.start()
     try:
@@ -158,6 +159,7 @@ def memory_held() -> float:
 
 @pytest.mark.chaos
 def test_memory_is_flat_over_a_million_jobs(crowd: Crowd, restart_hang_timer) -> None:
+    """W6, by the memory of the process."""
     million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
     crowd.run(5_000)  # as large as the later rounds, because this process also holds the jobs of each push
     gc.collect()
