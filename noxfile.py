@@ -125,7 +125,7 @@ def wheel(session: nox.Session) -> None:
         session.run("python", "-m", "build", "--no-isolation", "--outdir", folder)
         [built] = Path(folder).glob("*.whl")
         session.install(f"{built}[postgresql,mysql]")
-    run_pytest(session, "tests/acceptance/test_defining_uses.py", SQLQUEUE_TEST_TURN=None, SQLQUEUE_TEST_REUSE="0")
+    run_pytest(session, "tests/acceptance/test_defining_uses.py", SQLQUEUE_TEST_ROTATION=None, SQLQUEUE_TEST_REUSE="0")
 
 
 def tests_on(database: str) -> None:

@@ -9,7 +9,7 @@ Three marks are added here, and CONTRIBUTING.md says which command runs them:
 
     integration    The test is `slow`, or uses a database server or one of `INTEGRATION_FIXTURES`. Other expensive tests set it themselves.
     core           A test of the folders in `levels.CORE` that is not `integration`.
-    release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_TURN leaves out.
+    release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_ROTATION leaves out.
 
 SQLQUEUE_TEST_PART=2/5 runs the second of five parts of the selected cases.
 """
@@ -33,7 +33,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import cases_in_part, is_in_core, out_of_turn
+from tests.support.levels import cases_in_part, is_in_core, out_of_rotation
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -68,9 +68,9 @@ def names_in(variable: str, default: str = "") -> list[str]:
     return [name for name in NAMES if name in names]
 
 
-def check_turn_and_part() -> None:
-    if (turn := os.environ.get("SQLQUEUE_TEST_TURN")) and not turn.isdecimal():
-        pytest.exit(f"SQLQUEUE_TEST_TURN: expected a number such as 7, not {turn!r}", returncode=1)
+def check_rotation_and_part() -> None:
+    if (rotation := os.environ.get("SQLQUEUE_TEST_ROTATION")) and not rotation.isdecimal():
+        pytest.exit(f"SQLQUEUE_TEST_ROTATION: expected a number such as 7, not {rotation!r}", returncode=1)
     if part := os.environ.get("SQLQUEUE_TEST_PART"):
         numbers = re.fullmatch(r"(\d+)/(\d+)", part)
         if not numbers or not 1 <= int(numbers[1]) <= int(numbers[2]):
@@ -78,7 +78,7 @@ def check_turn_and_part() -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    check_turn_and_part()
+    check_rotation_and_part()
     config.stash[STDERR] = os.dup(2)  # what a test writes to the original is captured, and lost if the process exits
     # Many tests start Python processes: where nothing keeps what was compiled, each of them compiles everything again.
     sys.dont_write_bytecode = False
@@ -114,7 +114,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
 
 
 def pytest_report_header() -> list[str]:
-    return [f"{name}={os.environ[name]}" for name in ("SQLQUEUE_TEST_TURN", "SQLQUEUE_TEST_PART") if os.environ.get(name)]
+    return [f"{name}={os.environ[name]}" for name in ("SQLQUEUE_TEST_ROTATION", "SQLQUEUE_TEST_PART") if os.environ.get(name)]
 
 
 @pytest.hookimpl(optionalhook=True)  # of pytest-xdist, which runs the tests in several processes
@@ -156,7 +156,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: item.nodeid.partition("::")[0])  # all processes must have the same order
     repeats_failures = config.getoption("lf", False) and config.cache.get("cache/lastfailed", None)
-    if not repeats_failures:  # a failed case is repeated whatever the turn and the part
+    if not repeats_failures:  # a failed case is repeated whatever the rotation and the part
         leave_to_release(items)
     yield
     if (part := os.environ.get("SQLQUEUE_TEST_PART")) and not repeats_failures:
@@ -168,11 +168,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def leave_to_release(items: list[pytest.Item]) -> None:
     for item in left_out(items):
         item.add_marker(pytest.mark.release_only)
-    if turn := os.environ.get("SQLQUEUE_TEST_TURN"):
+    if rotation := os.environ.get("SQLQUEUE_TEST_ROTATION"):
         candidates = {
             item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & {"release_only", "skip"}
         }
-        for node_id in out_of_turn(candidates, int(turn)):
+        for node_id in out_of_rotation(candidates, int(rotation)):
             candidates[node_id].add_marker(pytest.mark.release_only)
 
 

@@ -1,5 +1,5 @@
 """
-Which cases run at which level: `nox` runs the core, the gate gives most tests one server in turn, and a release runs everything.
+Which cases run at which level: `nox` runs the core, the gate gives most tests one server in rotation, and a release runs everything.
 """
 
 import re
@@ -53,8 +53,8 @@ def number_of(name):
     return zlib.crc32(name.encode())
 
 
-def out_of_turn(node_ids, turn):
-    """Of the cases that differ only in their server, all but one. Any three consecutive turns run every case."""
+def out_of_rotation(node_ids, rotation):
+    """Of the cases that differ only in their server, all but one. Any three consecutive rotations run every case."""
     alike = defaultdict(list)
     for node_id in sorted(node_ids):
         test, _, parameters = node_id.partition("[")
@@ -63,14 +63,14 @@ def out_of_turn(node_ids, turn):
             alike[test + DATABASE.sub("", parameters, count=1)].append(node_id)
     waiting = set()
     for name, cases in alike.items():
-        chosen = cases[(number_of(name) + turn) % len(cases)]
+        chosen = cases[(number_of(name) + rotation) % len(cases)]
         waiting.update(case for case in cases if case != chosen)
     return waiting
 
 
 def cases_in_part(node_ids, number, count):
     """
-    The cases of each test are dealt out in turn, so that the parts share a slow test. Numbers start at 1.
+    The cases of each test are dealt out alternately, so that the parts share a slow test. Numbers start at 1.
 
     A test's name chooses its first part, so a fix that adds a test moves no other case into a part that has already run.
     """

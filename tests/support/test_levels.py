@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_turn
+from tests.support.levels import CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_rotation
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -16,14 +16,14 @@ def cases_of(test, databases=NAMES):
 
 
 @pytest.mark.parametrize("databases", [NAMES, ("sqlite", "mysql", "mariadb"), ("sqlite", "postgresql")])
-def test_a_turn_has_sqlite_and_one_server_for_each_case_and_three_turns_have_everything(databases):
+def test_a_rotation_has_sqlite_and_one_server_for_each_case_and_three_rotations_have_everything(databases):
     test = "admin/failed/test_failed.py::test_a_blocked_clock_leaves_traces"
     cases = cases_of(test, databases)
-    turns = [cases - out_of_turn(cases, turn) for turn in (7, 8, 9)]
-    for running in turns:
+    rotations = [cases - out_of_rotation(cases, rotation) for rotation in (7, 8, 9)]
+    for running in rotations:
         assert running >= cases_of(test, ["sqlite"])
         assert list(Counter(case.rpartition("-")[2] for case in running).values()) == [2] * 20
-    assert set.union(*turns) == cases
+    assert set.union(*rotations) == cases
 
 
 @pytest.mark.parametrize(
@@ -34,8 +34,8 @@ def test_a_turn_has_sqlite_and_one_server_for_each_case_and_three_turns_have_eve
         "features/steps/test_joins.py::test_it_skips_a_locked_row",
     ],
 )
-def test_claims_locks_and_races_wait_for_no_turn(test):
-    assert out_of_turn(cases_of(test), 0) == set()
+def test_claims_locks_and_races_wait_for_no_rotation(test):
+    assert out_of_rotation(cases_of(test), 0) == set()
 
 
 def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly():
@@ -83,8 +83,8 @@ def run_module(folder, code, *options, **variables):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("variable", "value"), [("SQLQUEUE_TEST_TURN", "abc"), ("SQLQUEUE_TEST_PART", "0/3")])
-def test_a_wrong_turn_or_part_is_refused(tmp_path, variable, value):
+@pytest.mark.parametrize(("variable", "value"), [("SQLQUEUE_TEST_ROTATION", "abc"), ("SQLQUEUE_TEST_PART", "0/3")])
+def test_a_wrong_rotation_or_part_is_refused(tmp_path, variable, value):
     assert f"{variable}: expected" in run_module(tmp_path, "", **{variable: value})
 
 

@@ -99,7 +99,7 @@ def test_a_chat_gets_a_value_that_is_posted_as_its_job_ends(queue, database, obs
 
 def test_a_chat_goes_on_in_its_successors_and_has_two_jobs_at_most(shop, observer, caplog):
     chat = Chat(shop)
-    chat.names["TURNS"] = 2
+    chat.names["MAX_MESSAGES"] = 2
     chat.say("a")
     shop.drain()
     chat.say("bcdefg")
@@ -112,7 +112,7 @@ def test_a_chat_goes_on_in_its_successors_and_has_two_jobs_at_most(shop, observe
 @pytest.mark.databases(*SERVERS)
 def test_chat_jobs_that_keep_ending_strand_no_value_of_a_busy_sender(shop, observer):
     chat = Chat(shop)
-    chat.names.update(TURNS=3, timedelta=lambda minutes: 0)
+    chat.names.update(MAX_MESSAGES=3, timedelta=lambda minutes: 0)
     messages = [str(number) for number in range(40)]
     with ThreadPoolExecutor() as pool:
         sending = pool.submit(chat.say, messages)

@@ -98,7 +98,7 @@ def _check_free_slots(world: World, worker: Worker) -> None:
         elif lease is not None and not lease.worker.is_healthy(lease.claimed_at - TWO_SECONDS):
             continue
         if job.row.reserved_until is not None and job.row.reserved_until < now:
-            since = max(since, *(min(one.grace_ends, one.ended_at) for one in world.workers))  # idle workers take turns to poll
+            since = max(since, *(min(one.grace_ends, one.ended_at) for one in world.workers))  # idle workers stagger their polls
         if (is_quarantined and (job.is_abandoned or lease is not None)) or any(run.job is job for run in worker.runs()):
             continue
         waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))

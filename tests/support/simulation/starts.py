@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from sqlqueue import JobContext
 from sqlqueue.events import FinalEvent, JobDiscarded, JobProcessed, JobSettlementLost
-from tests.support.simulation import tasks, turns
+from tests.support.simulation import fairness, tasks
 from tests.support.simulation.history import TWO_SECONDS, Job, Lease, Run
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         tasks.check_start(world, lease)
         if worker.is_healthy(now - TWO_SECONDS) and not lease.runs and job is jobs[0]:  # a chunk is filled by name
             _check_precedence(world, worker, job)
-            turns.check_start(world, worker, job)
+            fairness.check_start(world, worker, job)
         runs.append(run := Run(lease, context, call, len(jobs), now, job.next_act))
         for kept in (lease.runs, job.runs, history.running):
             kept.append(run)

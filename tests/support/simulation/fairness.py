@@ -1,5 +1,5 @@
 """
-Checks that fair keys and weighted queues take turns: none is passed over for long by a worker that starts many jobs of the others.
+Checks that fair keys and weighted queues get their shares: none is passed over for long by a worker that starts many jobs of the others.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def _check(world: World, worker: Worker, job: Job, kind: str, contest_of, party_
             since = max(*served, min(max(one.changed_at, one.row.available_at) for one in jobs), history.open_since(jobs[0].queue))
             passed = sum(at > since and contest_of(one) == contest_of(job) for at, one in worker.starts)
             is_starved = passed > MAX_PASSED and since < now - TWO_SECONDS
-            assert not is_starved, f"C13 the {kind} {party} has had no turn since {since:.3f}, while {worker} started {passed} other jobs"
+            assert not is_starved, f"C13 the {kind} {party} has not been served since {since:.3f}, while {worker} started {passed} other jobs"
 
 
 def _was_cleared(job: Job) -> bool:
