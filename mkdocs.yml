@@ -117,6 +117,7 @@ nav:
       - background/benchmarks.md
   - Contributors:
       - contributing/architecture.md
+      - contributing/glossary.md
       - contributing/driver.md
       - contributing/claims.md
       - contributing/worker.md

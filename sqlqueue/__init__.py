@@ -34,10 +34,10 @@ from .errors import (
 if TYPE_CHECKING:
     from ._admin.batch_queries import BatchInfo
     from ._admin.failed.failed_queries import FailedGroup, FailedJob
-    from ._admin.fleet.workers import WorkerInfo
     from ._admin.jobs.job_queries import JobInfo, QueueStats
     from ._admin.jobs.records import JobRecord
     from ._admin.jobs.step_queries import SignalInfo, StepInfo
+    from ._admin.workers.worker_rows import WorkerInfo
     from ._features.finished.attempts import AttemptError
     from ._features.finished.statistics import JobStats
     from ._model.arguments.serialization import Sensitive
@@ -124,7 +124,7 @@ _HOMES = {
     "._admin.jobs.job_queries": ("JobInfo", "QueueStats"),
     "._admin.jobs.records": ("JobRecord",),
     "._admin.jobs.step_queries": ("SignalInfo", "StepInfo"),
-    "._admin.fleet.workers": ("WorkerInfo",),
+    "._admin.workers.worker_rows": ("WorkerInfo",),
     "._features.finished.attempts": ("AttemptError",),
     "._features.finished.statistics": ("JobStats",),
     "._model.deliveries.backoff": ("Exponential", "Fixed", "Steps"),

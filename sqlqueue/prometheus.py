@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from itertools import product
@@ -154,16 +154,16 @@ class _InThread:
         return response
 
 
+@dataclass(eq=False)
 class _Runs(Collector):
     """
     Exports zeros for registered jobs that have not run: `increase()` misses a counter that first appears at 1.
     """
 
-    def __init__(self, jobs: Registry, runs: Counter, seconds: Histogram, shards: Sequence[tuple[str, ...]]) -> None:
-        self._shards = shards
-        self._jobs = jobs
-        self._runs = runs
-        self._seconds = seconds
+    _jobs: Registry
+    _runs: Counter
+    _seconds: Histogram
+    _shards: Sequence[tuple[str, ...]]
 
     def describe(self) -> list[Metric]:
         return [*self._runs.describe(), *self._seconds.describe()]
@@ -272,7 +272,7 @@ class _Queues(Collector):
         """
         registry = parts_of(self._queue).registry
         for queue, names in registry.queues().items():
-            if relays := [name for name in names if name in registry.outlets]:
+            if relays := [name for name in names if name in registry.senders]:
                 oldest = self._database.query(oldest_unfinished, queue, COUNT_LIMIT)
                 yield from ((name, oldest.get(name)) for name in relays)
 

@@ -1,5 +1,5 @@
 """
-Where a bulk action ends. It reads its cutoff as it starts, and leaves the jobs that are pushed or fail later.
+The cutoff of a bulk action, which is read as it starts. Jobs that are pushed or fail later are left alone.
 """
 
 from __future__ import annotations

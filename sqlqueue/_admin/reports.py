@@ -22,7 +22,6 @@ from sqlqueue._model.jobs.options import Key, check_id, check_integer, check_que
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue.errors import ArgumentError
 
-from .fleet.workers import WorkerInfo, list_workers
 from .jobs.job_filter import JobFilter
 from .jobs.job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .jobs.records import JobRecord, may_show_values, read_job, visible_arguments
@@ -32,6 +31,7 @@ from .jobs.states import QUEUED, QUEUED_FILTERS, check_state, in_state
 from .jobs.step_queries import SignalInfo, list_steps, untaken_signals
 from .jobs.why_waiting import explain
 from .polling import poll_intervals
+from .workers.worker_rows import WorkerInfo, list_workers
 
 __all__ = ["Reports"]
 

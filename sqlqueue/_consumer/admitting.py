@@ -4,7 +4,7 @@ The last stage of a claim: parks the jobs that have to wait for others, and puts
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from sqlqueue._driver.claim import undo_lease
@@ -13,14 +13,12 @@ from sqlqueue._features.waiting.gate import gated
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.delivery import Delivery
 
-from .chunking import Chunker
+from .chunking import Chunker, TakeById
 from .lanes import Lane
 from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
 from .screening import Candidate
 
 __all__ = ["Admitted", "admit", "admit_ungated"]
-
-TakeById = Callable[[Lane, list[int]], list[Candidate]]
 
 
 @dataclass(slots=True)
@@ -72,7 +70,7 @@ def admit(
 
 def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_full: bool) -> list[Delivery]:
     """
-    Admit the jobs that wait for no other job, without a transaction.
+    Admit the jobs that have no order key and no limit, without a transaction.
 
     Admits nothing if there may be a backlog in which fair keys or weighted queues have to share the claims.
     """

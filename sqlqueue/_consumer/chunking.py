@@ -9,6 +9,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from operator import attrgetter
+from typing import TypeAlias
 
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 from sqlqueue._features.waiting.gate import keys_of
@@ -21,7 +22,10 @@ from .lanes import Lane
 from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
 from .screening import Candidate
 
-__all__ = ["Chunker", "fill_filters"]
+__all__ = ["Chunker", "TakeById", "fill_filters"]
+
+TakeById: TypeAlias = Callable[[Lane, list[int]], list[Candidate]]
+"""Leases and screens the jobs of a lane that have these ids."""
 
 MAX_CHUNK_BYTES = 4 * 2**20
 
@@ -34,7 +38,7 @@ def fill_filters(
 
     Args:
         candidates: the claim's candidates. The list grows between two filters.
-        has_lookahead: jobs that can be blocked probably are, so they get no chunk.
+        has_lookahead: jobs with a gate are probably blocked, so they get no chunk.
     """
     sizes = request.chunk_sizes
     leading = [
@@ -86,7 +90,7 @@ class Chunker:
     _transition: Transition
     _request: ClaimRequest
     _leased: dict[int, Candidate]
-    _lease: Callable[[Lane, list[int]], list[Candidate]]
+    _lease: TakeById
     joined: set[int] = field(default_factory=set)
     """The ids of all jobs in chunks."""
     _open: dict[tuple[str, str], _Chunk] = field(default_factory=dict)

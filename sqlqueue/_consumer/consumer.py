@@ -44,7 +44,7 @@ class Consumer:
         clock: Callable[[], float] = time.monotonic,
         grace: Grace = no_grace,
     ) -> None:
-        finder = Finder(database, registry.held_queues, clock)
+        finder = Finder(database, registry.backed_off_queues, clock)
         self.finder = finder
         locked = LockedKeys(database, clock)
         self.locked = locked
@@ -63,7 +63,7 @@ class Consumer:
 
 def host_name() -> str:
     """
-    Host and process, for people who look at rows. Ownership is_stuck on tokens, never on this name.
+    Host and process, for people who look at rows. Ownership rests on tokens, never on this name.
     """
     host = re.sub(r"[^A-Za-z0-9_.-]", "-", socket.gethostname())[:120]
     return f"{host}:{os.getpid()}"

@@ -36,7 +36,7 @@ from .held_leases import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
 
-__all__ = ["DEFAULT_LEASE", "LOCKED_ROW_PAUSE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
+__all__ = ["LOCKED_ROW_PAUSE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
 
 DEFAULT_LEASE = 60.0
 MAX_CLAIMED = 1000

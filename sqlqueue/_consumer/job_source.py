@@ -175,7 +175,7 @@ class JobSource:
 
     def _first_due(self, lanes: Sequence[Lane]) -> int | None:
         """
-        The first job that is due in these lanes and that is not passed over.
+        The first job that is due in these lanes and that is not being skipped after an error.
         """
 
         def find(connection: sa.Connection) -> int | None:

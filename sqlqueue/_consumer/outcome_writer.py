@@ -105,7 +105,7 @@ class OutcomeWriter:
         A shortcut of `settle` for a done job that hands nothing on: one statement, in autocommit mode.
 
         That is a job that no other waits for, or one whose series continues. Returns False if the caller has to fall
-        back to `settle`: the job is locked, is not ours any more, or its series has rivals.
+        back to `settle`: the job is locked, is not ours any more, or a more urgent job may need its slot.
         """
         lease = (job.id, job.token)
         tables = self._database.tables

@@ -8,7 +8,6 @@ runs the members.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from itertools import takewhile
 from typing import Any
 
@@ -23,18 +22,16 @@ from sqlqueue._features.waiting.older_workers import WITHOUT_HOLDS, has_worker_o
 from sqlqueue._lifecycle.transition import Transition
 from sqlqueue._model.deliveries.delivery import Delivery
 
+from .chunking import TakeById
 from .lanes import Lane
 from .requests import ClaimRequest
-from .screening import Candidate
 
 __all__ = ["has_rivals", "lease_followers"]
 
 MAX_FOLLOWERS = 24
 
 
-def lease_followers(
-    transition: Transition, request: ClaimRequest, lead: Delivery, take: Callable[[Lane, list[int]], list[Candidate]]
-) -> list[Delivery]:
+def lease_followers(transition: Transition, request: ClaimRequest, lead: Delivery, take: TakeById) -> list[Delivery]:
     """
     Lease and return the followers of an admitted job, in order. If there are any, set `lead` on the whole series.
 

@@ -252,7 +252,7 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
     """
     Free the turns and slots of deliveries that have no row any more, and wake their replacements.
 
-    Cancelled jobs have held those up until now.
+    A cancelled job keeps those until its handler ends.
     """
     # The hold of a lead ends with its series.
     holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id) or job.unique]

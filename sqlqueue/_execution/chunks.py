@@ -25,7 +25,7 @@ from sqlqueue._model.runs.handler_run import HandlerRun, Host
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._model.text.failure import Reason, one_line
 
-__all__ = ["into_runs", "run_chunk"]
+__all__ = ["into_chunks", "run_chunk"]
 
 FIRST_PROBES = 4
 MAX_FAILURES_IN_A_ROW = 64
@@ -34,7 +34,7 @@ Once a call has worked, it takes this many failures to suspect an outage. Nine b
 """
 
 
-def into_runs(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
+def into_chunks(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
     """
     Group claimed jobs into chunks and single jobs, keeping their order.
     """
@@ -240,7 +240,8 @@ class _ChunkRun:
 
 def _probes(jobs: Sequence[HeldJob]) -> list[HeldJob]:
     """
-    The jobs to try alone: twice as many after each backoff, and all if that would leave few.
+    The jobs to run alone, to tell an outage from bad items: twice as many after each backoff, and all if that would
+    leave few.
     """
     count = FIRST_PROBES << min(max(job.findings.free_retries for job in jobs), len(jobs))
     if len(jobs) <= 3 * count:

@@ -90,7 +90,7 @@ def deciding_error(run: HandlerRun, error: BaseException | None) -> BaseExceptio
 
 def error_of_cut_off(job: HeldJob, options: HandlerOptions) -> Exception:
     """
-    What to judge a job by if the end of the program has cancelled its call, which is not the job's fault.
+    The error to assume if the end of the program has cancelled a job's call, which is not the job's fault.
     """
     if job.has_begun and options.on_worker_lost == "fail":
         return Fail("the program has cancelled its handler, and it must not be repeated")
@@ -101,7 +101,7 @@ def ending_after_loss(
     error: BaseException | None, origin: Origin, options: HandlerOptions
 ) -> tuple[BaseException, Origin]:
     """
-    What to judge a job by whose code was told that its lease is lost. It may have done any part of its work.
+    The error to assume if a job's code was told that its lease is lost. It may have done any part of its work.
     """
     if options.on_worker_lost == "fail":
         failure = Fail("its handler was told that its lease is lost, and it must not be repeated")

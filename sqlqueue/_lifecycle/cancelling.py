@@ -85,10 +85,7 @@ def cancel_job(transition: Transition, id: int) -> bool:
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
     is_leased = row.lease_end is not None
     ending = ending_of(
-        row,
-        row.priority,
-        Failure.from_text(CANCELLED, Reason.CANCELLED),
-        row.holder if is_leased else None,
+        row, row.priority, Failure.from_text(CANCELLED, Reason.CANCELLED), row.holder if is_leased else None
     )
     if transition.remove([ending]):
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")

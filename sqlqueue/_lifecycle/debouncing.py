@@ -9,19 +9,8 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
-from sqlqueue._driver.insert import (
-    OldJob,
-    insert_job,
-    lock_replaceable,
-    read_old_job,
-    replace_job,
-)
-from sqlqueue._features.unique.taking import (
-    UNTIL_STARTED,
-    KeyOwner,
-    KeyPolicy,
-    transfer_key,
-)
+from sqlqueue._driver.insert import OldJob, insert_job, lock_replaceable, read_old_job, replace_job
+from sqlqueue._features.unique.taking import UNTIL_STARTED, KeyOwner, KeyPolicy, transfer_key
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.stored_keys import stored_order
 from sqlqueue._model.lazy_modules import LazyModule
@@ -64,7 +53,7 @@ def jobs_to_wait_for(connection: sa.Connection, tables: Tables, owner: KeyOwner)
     """
     The owner of a key, and the jobs that it may have to wait for itself. It could be deleted before those have ended.
 
-    An overdue owner is left out, as it will not run.
+    An owner past its deadline is left out, as it will not run.
     """
     if owner.job_id is None or owner.mark == UNTIL_STARTED:  # such a job may run beside the next one
         return ()

@@ -1,5 +1,5 @@
 """
-The start of a task that must not be repeated after a death.
+The start of a task that must not be repeated after its worker's death.
 
 Just before it starts, its attempt is made its last one. Until then it can wait in a worker's memory like any job, and
 comes back if that worker dies, as a message does that Celery has not acknowledged. A settlement takes the mark back.

@@ -38,7 +38,7 @@ def check_plain(name: str, arguments: Iterable[str], given: PushOptions, registr
         "unique, whose key has to be locked in another table": options.unique,
         "fair_by, whose stored form may change": options.fair_by,
         "encryption_keys, as its arguments would be plain text": has_secret and bool(registry.keyring),
-        "a relay, whose messages each need a new id": name in registry.outlets,
+        "a relay, whose messages each need a new id": name in registry.senders,
     }
     for obstacle, applies in obstacles.items():
         if applies:

@@ -322,7 +322,7 @@ class Queue(
                 print(queue.stats())
             ```
         """
-        self._registry.close_outlets()
+        self._registry.close_senders()
         self._database.close()
 
     def __enter__(self) -> Self:

@@ -70,7 +70,7 @@ class _JoinedDatabase(QueueDatabase):
     """
 
     def __init__(self, database: QueueDatabase, connection: sa.Connection) -> None:
-        super().__init__(database.tables, database.sessions.factory, database.shard)
+        super().__init__(database.tables, session_factory=None, shard=database.shard)
         self._connection = connection
 
     def read(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:

@@ -224,7 +224,7 @@ def each_shard(queue: Queue) -> list[Queue]:
 
 def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
     """
-    Try again for so many seconds, and inside a run for at least as long as its `Patience` lasts.
+    Try again for so many seconds, and inside a run for as long as its worker outlasts the outage.
 
     An outage must not break the chain of a task that is done.
     """

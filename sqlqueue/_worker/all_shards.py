@@ -17,7 +17,7 @@ from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._model.threads import start_thread
 from sqlqueue.errors import UnusableDatabase
 
-from .policy.shutdown import GRACE, check_interval
+from .policy.shutdown import STAGE_TIMEOUT, check_interval
 from .process.main_thread import MainThread
 from .settings import Settings
 from .supervisor import Supervisor
@@ -73,7 +73,7 @@ class AllShards:
                 start_thread(title, self._serve, name, Supervisor.run)
             while len(self._results) < len(self._workers):
                 self._main.sleep(check_interval(self._settings.lease))
-            self._loop.close(GRACE)
+            self._loop.close(STAGE_TIMEOUT)
         self.reason = self.reason or "empty"
         self._raise_first_error()
         return all(self._results.values())

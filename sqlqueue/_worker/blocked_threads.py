@@ -61,7 +61,7 @@ class BlockedThreads:
 
     def seconds_of(self, duty: str) -> float:
         """
-        For how long a duty has been held up. Usually 0, or very little.
+        For how long a duty, such as claiming or renewing, has been held up. Usually 0, or very little.
         """
         now = self._clock()
         return max([0.0, *[now - since for name, since in list(self._busy.values()) if name == duty]])

@@ -35,7 +35,7 @@ from .isolation.loading import QueueLoader
 from .pipeline.host import WorkerHost
 from .policy import shutdown
 from .policy.claiming import REACHED_MAX_TIME
-from .policy.shutdown import GRACE
+from .policy.shutdown import STAGE_TIMEOUT
 from .process.main_thread import MainThread
 from .running_jobs import RunningJobs
 from .services import Services
@@ -131,7 +131,7 @@ class Supervisor:
         outages = self.services.outages
         # In an outage a loop may hang in a statement that is not one of its duties.
         held_up = None if self.services.has_seen_outage else self.services.blocked_threads.longer_than(UNHEALTHY_AFTER)
-        not_live = held_up or self._main.stall
+        not_live = held_up or self._main.blocked_reason
         if self.reason is not None:
             return Health(self._jobs.describe_wait(self.reason), not_live)
         starting = None if self._is_serving else STARTING.not_ready
@@ -345,7 +345,7 @@ class Supervisor:
         Threads of handlers may go on if their jobs have not ended.
         """
         services = self.services
-        until = time.monotonic() + GRACE
+        until = time.monotonic() + STAGE_TIMEOUT
         services.stop(None)
         services.slots.close()
         services.settler.close()
@@ -378,7 +378,7 @@ class Supervisor:
         sweep = partial(self.services.sweep, time.monotonic() + SWEEP_SECONDS)
         sweeping = self._service("sweep", sweep, Urgency.CHORES)
         sweeping.start()
-        sweeping.join(GRACE)
+        sweeping.join(STAGE_TIMEOUT)
 
     def _await_settler(self, until: float) -> None:
         while self._settling.is_alive() and time.monotonic() < until and not self._is_settler_held_up():

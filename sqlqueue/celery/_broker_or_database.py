@@ -24,7 +24,7 @@ from ._send_guard import send_guarded
 from ._sending import Producer
 from ._transport import connection, is_database, label_of
 
-__all__ = ["Sides"]
+__all__ = ["Destinations"]
 
 NOT_JOINED = (
     "the send of %s has not joined the transaction, because it goes to a broker: "
@@ -33,7 +33,7 @@ NOT_JOINED = (
 IGNORED_OPTIONS = "the send of %s goes to a broker, where options such as unique= and ordered_by= have no effect"
 
 
-class Sides:
+class Destinations:
     """
     Replaces the methods by which an application gets its producers and connections.
 
@@ -97,7 +97,7 @@ class Sides:
 
     def _publish(self, broker: Any, moved: frozenset[str], body: Any, **options: Any) -> object:
         """
-        Publish a message on the side where its queue lives.
+        Publish a message to the database or the broker, whichever has its queue.
         """
         exchange = options.get("exchange") or ""
         key = options.get("routing_key") or ""

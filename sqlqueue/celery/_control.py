@@ -176,7 +176,7 @@ class TwoSidedControl(control.Control):  # type: ignore[misc]  # Celery has no t
 
     def _ping(self, on_broker: Callable[..., Any], destination: list[str] | None, more: Mapping[str, Any]) -> Any:
         """
-        An outage of one side must not fail the probe of a worker on the other.
+        An outage of the broker must not fail the probe of a worker on the database, nor the reverse.
         """
         try:
             ours = self._database.broadcast("ping", None, destination, **more)

@@ -16,12 +16,12 @@ from typing import Any, TypeVar
 from celery.exceptions import SoftTimeLimitExceeded
 
 from sqlqueue._execution.time_limits.gevent_timeouts import GreenletWatch, threads_are_greenlets
-from sqlqueue._execution.time_limits.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch
+from sqlqueue._execution.time_limits.timeouts import BUSY_PAUSE, ThreadWatch, Timeouts, Watch, spared_leases
 from sqlqueue._model.jobs.tasks import Interrupted
 from sqlqueue._model.threads import start_thread
-from sqlqueue._tasks.runs import TaskRun
+from sqlqueue._tasks.runs import TaskRun, current_task
 
-__all__ = ["Interruptions", "holding_soft_limit"]
+__all__ = ["Interruptions", "holding_soft_limit", "protect_chords"]
 
 T = TypeVar("T")
 
@@ -148,3 +148,27 @@ class _SignalWatch(ThreadWatch):
     def _raise(self, *signal_and_frame: Any) -> None:
         if self._is_running:
             raise self.error
+
+
+def protect_chords(backend: Any) -> None:
+    """
+    Keep time limits and terminations away while this backend counts a member of a chord, and so may send its body.
+
+    Celery marks the chord as done in a `finally` block, even if the body was not sent. A kill is safe, as it skips
+    that. No signal surrounds the count, so its method is wrapped, once.
+    """
+    count = backend.on_chord_part_return
+    if getattr(count, "func", None) is not _call_spared:
+        backend.on_chord_part_return = partial(_call_spared, count)
+
+
+def _call_spared(count: Callable[..., object], /, *args: Any, **kwargs: Any) -> object:
+    task = current_task()
+    if task is None:
+        return count(*args, **kwargs)
+    lease = task.run.held.lease
+    try:
+        spared_leases.append(lease)  # inside, because an exception that is on its way may arrive after this call
+        return count(*args, **kwargs)
+    finally:
+        spared_leases.remove(lease)

@@ -20,7 +20,7 @@ from sqlqueue._model.retry_or_fail import RETRY_DELAY
 from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._tasks.text import not_json, unparse
 
-from ._chords import protect_chords
+from ._interrupting import protect_chords
 
 __all__ = ["WorkerInfo", "counts_in_sorted_set", "make_request", "state_of", "wait_for_chord"]
 

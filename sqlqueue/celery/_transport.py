@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from kombu.transport import TRANSPORT_ALIASES, base
 
 from celery import current_app
-from sqlqueue._admin.fleet.worker_descriptions import healthy_workers
+from sqlqueue._admin.workers.worker_descriptions import healthy_workers
 from sqlqueue._database.dialects.urls import BROKER_SCHEME, broker_label, consumer_url, read_url
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.bridge import each_shard

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import click
 
 from sqlqueue._admin.failed.changed_retries import RetryChanges
-from sqlqueue._admin.failed.rewind_lines import describe_rewind
+from sqlqueue._admin.failed.step_advice import describe_rewind
 from sqlqueue._admin.failed.typed_arguments import TypedText
 from sqlqueue._model.text import shell
 from sqlqueue._queue import Queue, parts_of

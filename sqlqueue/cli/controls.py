@@ -14,7 +14,7 @@ from sqlqueue._consumer.deliveries import check_queues
 from sqlqueue._queue import parts_of
 
 from .app import Decorator, WrongUsage, open_queue, takes_database
-from .cutoffs import open_with_cutoff
+from .job_options import open_with_cutoff
 from .output import add_to_total, plural, printable
 
 takes_queues: Decorator = click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")

@@ -5,15 +5,18 @@ Options and helpers that the commands about jobs share.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
+from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import LockTimeout
 
 from ._types import QUEUE
-from .app import Decorator, Failure
+from .app import Decorator, Failure, open_whole_queue
 from .output import plural, reserve_stdout
+from .shards import FIRST_ANSWER, HasShards
 
 __all__ = [
     "JOB_ID",
@@ -21,11 +24,14 @@ __all__ = [
     "LIMIT",
     "change_each",
     "joined_ids",
+    "open_with_cutoff",
     "takes_arguments",
     "takes_json",
     "takes_limit",
     "takes_queue",
 ]
+
+T = TypeVar("T")
 
 
 class _Id(click.IntRange):
@@ -94,3 +100,14 @@ def change_each(
         else:
             reasons = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
         raise Failure("; ".join(reasons + locked))
+
+
+def open_with_cutoff(read_cutoff: Callable[[QueueDatabase], T], *, needs_app: bool = False) -> tuple[Queue, T]:
+    """
+    `open_queue`, and a cutoff that excludes later jobs. All shards' cutoffs are read before the first is changed.
+    """
+    queue = open_whole_queue(needs_app=needs_app)
+    if queue.shards:
+        raise HasShards(queue, one_is_enough=False, ask_first=read_cutoff)
+    cutoff: T | None = click.get_current_context().meta.get(FIRST_ANSWER)
+    return queue, read_cutoff(parts_of(queue).database) if cutoff is None else cutoff

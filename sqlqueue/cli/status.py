@@ -11,10 +11,10 @@ from dataclasses import asdict
 
 import click
 
-from sqlqueue._admin.fleet.workers import WorkerInfo
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.report_cache import MAX_CACHE_SECONDS
+from sqlqueue._admin.workers.worker_rows import WorkerInfo
 from sqlqueue._consumer.consumer import host_name
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.upkeep.heartbeat import MAX_LISTED

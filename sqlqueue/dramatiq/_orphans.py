@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from sqlqueue._model.threads import start_thread
-from sqlqueue._worker.policy.shutdown import GRACE
+from sqlqueue._worker.policy.shutdown import STAGE_TIMEOUT
 
 __all__ = ["end_with_main_process"]
 
@@ -45,7 +45,7 @@ def _watch(hand_back: Callable[[], object], ends_forks: bool) -> None:
             if _start_time(pid) == started:  # otherwise the id was reused
                 os.kill(pid, signal.SIGTERM)
     # In a further thread, because it logs and so may block.
-    start_thread("sqlqueue-exit", hand_back).join(GRACE)
+    start_thread("sqlqueue-exit", hand_back).join(STAGE_TIMEOUT)
     os._exit(1)
 
 
@@ -59,7 +59,8 @@ def _has_main_process() -> bool:
 
 def _younger_siblings(parent: int) -> dict[int, int]:
     """
-    Their start times by id. Older ones are not Dramatiq's: a script has started them before its `exec dramatiq`.
+    Map each younger sibling's pid to its start time. Older ones are not Dramatiq's: a script has started them before
+    its `exec dramatiq`.
     """
     found = {}
     with suppress(OSError):

@@ -42,7 +42,10 @@ class Found(NamedTuple):
     is_partial: bool
 
 
-def read_catalog(connection: sa.Connection, tables: Sequence[sa.Table]) -> dict[str, dict[tuple[str, str], Found]]:
+Catalog = dict[str, dict[tuple[str, str], Found]]
+
+
+def read_catalog(connection: sa.Connection, tables: Sequence[sa.Table]) -> Catalog:
     """
     Read the tables' columns and indexes in one statement, since each worker does this at startup.
 
@@ -56,7 +59,7 @@ def read_catalog(connection: sa.Connection, tables: Sequence[sa.Table]) -> dict[
         query = sa.text(SQLITE).bindparams(tables=json.dumps(names))
     else:
         query = sa.text(MYSQL).bindparams(sa.bindparam("tables", names, expanding=True))
-    catalog: dict[str, dict[tuple[str, str], Found]] = {}
+    catalog: Catalog = {}
     rows = connection.execute(query, {"schema": connection.schema_for_object(tables[0])})
     for table, kind, name, is_valid, is_partial in rows:
         catalog.setdefault(table.lower(), {})[kind, name] = Found(is_valid, is_partial)

@@ -55,7 +55,7 @@ def restore_rows(connection: sa.Connection, prefix: str, schema: str | None) -> 
 
 def drop_journal(execute: Callable[[Any], object], prefix: str, schema: str | None) -> None:
     """
-    Delete the entries and the fence.
+    Delete the entries and the barrier.
 
     A turn or a slot that is still forwarded becomes free, and a worker's repair hands it on.
     """
@@ -66,8 +66,8 @@ def drop_journal(execute: Callable[[Any], object], prefix: str, schema: str | No
     execute(sa.delete(keys).where(is_slot | (sa.func.substr(keys.c.key, 1, len(OWNER) + 1) == f"{OWNER}:")))
     execute(sa.update(keys).where(keys.c.job_id == FORWARDED).values(job_id=None))
     execute(sa.update(keys).where(keys.c.owner == OWNER).values(owner=None))
-    fence = [f"stopping:{id}:{OWNER}" for id in (FORWARDED, -FORWARDED)]
-    execute(sa.delete(controls).where(controls.c.name.in_(fence)))
+    barrier = [f"stopping:{id}:{OWNER}" for id in (FORWARDED, -FORWARDED)]
+    execute(sa.delete(controls).where(controls.c.name.in_(barrier)))
 
 
 def _tables(prefix: str, schema: str | None) -> tuple[sa.TableClause, sa.TableClause]:

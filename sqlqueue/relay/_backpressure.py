@@ -42,7 +42,7 @@ class Backpressure:
         """The last warning about an outage (True) and about anything else, so that a missing topic hides no outage."""
 
     @property
-    def is_holding(self) -> bool:
+    def is_backing_off(self) -> bool:
         """
         Whether claiming more messages is pointless.
         """

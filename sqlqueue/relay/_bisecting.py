@@ -14,7 +14,7 @@ from sqlqueue._model.retry_or_fail import fault_of
 
 from ._destination import Message, Receipts
 
-__all__ = ["Attempt", "send_narrowing"]
+__all__ = ["Attempt", "send_bisecting"]
 
 Attempt: TypeAlias = Callable[[Sequence[Message]], Mapping[Message, str]]
 """
@@ -23,7 +23,7 @@ the reason. No message may overtake one of these. The others that have no answer
 """
 
 
-def send_narrowing(
+def send_bisecting(
     messages: Sequence[Message], receipts: Receipts, attempt: Attempt, *, max_size: int = sys.maxsize
 ) -> None:
     """

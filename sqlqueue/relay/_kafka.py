@@ -17,7 +17,7 @@ from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
-from ._bisecting import send_narrowing
+from ._bisecting import send_bisecting
 from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._kafka_settings import producer_settings
@@ -149,7 +149,7 @@ class _Publisher:
                 error = self._look_up(topic)
                 if error is not None and error.name() in MISSING_TOPIC:
                     on_missing(topic, error)
-            send_narrowing(messages, receipts, lambda part: self._attempt(part, receipts, on_missing))
+            send_bisecting(messages, receipts, lambda part: self._attempt(part, receipts, on_missing))
         finally:
             self._topics.accepted({message.topic for message in receipts.confirmed})
             _retract_early_confirms(messages, receipts)
@@ -254,7 +254,8 @@ def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: s
     The first message of each key, and those behind it that are sure to fit into the first record batch of their
     partition.
 
-    A key goes on to another topic only from a proven one. Otherwise the other topic could get a copy at every retry.
+    A key goes on to another topic only after one that has confirmed a message. Otherwise the other topic could get a
+    copy at every retry.
     """
     found = []
     held: set[str | None] = set()

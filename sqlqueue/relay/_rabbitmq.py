@@ -22,7 +22,7 @@ from sqlqueue._model.text.wording import duration_text
 from sqlqueue.errors import OptionError
 
 from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
-from ._bisecting import send_narrowing
+from ._bisecting import send_bisecting
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._pool import Blocked
@@ -187,7 +187,7 @@ class _Publisher:
         try:
             self._prepare()
             # One at a time after a refusal: RabbitMQ stores the messages before the bad one, but may not confirm them.
-            send_narrowing(messages, receipts, partial(self._attempt, messages, receipts, crashes), max_size=1)
+            send_bisecting(messages, receipts, partial(self._attempt, messages, receipts, crashes), max_size=1)
         except TimeoutError:
             if self._is_blocked and self._connection.connected:
                 raise Blocked("RabbitMQ blocks publishers because of a memory or disk alarm") from None
@@ -213,7 +213,7 @@ class _Publisher:
         self, chunk: Sequence[Message], receipts: Receipts, crashes: dict[Message, str], messages: Sequence[Message]
     ) -> dict[Message, str]:
         """
-        Publish messages once, as the `Attempt` of `send_narrowing`.
+        Publish messages once, as the `Attempt` of `send_bisecting`.
 
         Args:
             crashes: collects the messages that closed the connection alone. That is their own fault if their topic

@@ -14,19 +14,14 @@ from urllib.parse import parse_qs, urlsplit
 from sqlqueue._model.jobs.options import check_integer
 from sqlqueue._model.text.url_objects import URLText, unwrap_url
 
-from ._bisecting import send_narrowing
+from ._bisecting import send_bisecting
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts
 from ._topics import Topics
 
 __all__ = ["RedisStreams"]
 
-CODES = {
-    "NoPermissionError": "NOPERM",
-    "MovedError": "MOVED",
-    "AskError": "ASK",
-    "ClusterCrossSlotError": "CROSSSLOT",
-}
+CODES = {"NoPermissionError": "NOPERM", "MovedError": "MOVED", "AskError": "ASK", "ClusterCrossSlotError": "CROSSSLOT"}
 """Depending on its version, redis-py turns some error codes into classes. Other codes are the reply's first word."""
 
 
@@ -95,13 +90,13 @@ class _Publisher:
 
     def send(self, messages: Sequence[Message], receipts: Receipts, /) -> None:
         try:
-            send_narrowing(messages, receipts, partial(self._attempt, receipts))
+            send_bisecting(messages, receipts, partial(self._attempt, receipts))
         except self._redis.RedisError as error:
             raise ConnectionError(f"Redis accepts no writes: {_reason(error)}") from None
 
     def _attempt(self, receipts: Receipts, messages: Sequence[Message], redirects: int = 3) -> dict[Message, str]:
         """
-        The `Attempt` of `send_narrowing`. Redis names the entries that it rejects, so the result is always empty.
+        The `Attempt` of `send_bisecting`. Redis names the entries that it rejects, so the result is always empty.
         """
         part = _first_stream(messages) if self._is_cluster else messages
         rejected, answers = self._append(part)

@@ -205,5 +205,5 @@ def add_relay(
     sender = Sender(name, destination, size=size, connections=connections, backoff=backoff)
     relay = Relay(pusher, sender, name, *options, size=size)
     registry.add(relay)
-    registry.outlets = {**registry.outlets, name: sender}
+    registry.senders = {**registry.senders, name: sender}
     return relay

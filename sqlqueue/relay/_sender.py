@@ -38,8 +38,8 @@ class Sender:
         self._backpressure = Backpressure(name, connections, backoff)
 
     @property
-    def is_holding(self) -> bool:
-        return self.captured is None and self._backpressure.is_holding
+    def is_backing_off(self) -> bool:
+        return self.captured is None and self._backpressure.is_backing_off
 
     def shorten_pause(self, seconds: float, /) -> None:
         self._backpressure.shorten_pause(seconds)

@@ -17,7 +17,7 @@ from typing import Any
 from sqlqueue._model.text.url_objects import URLText, unwrap_url
 from sqlqueue.errors import OptionError
 
-from ._bisecting import send_narrowing
+from ._bisecting import send_bisecting
 from ._clients import TOPIC_WAIT, check_timeout, import_client, one_per_key, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._topics import Topics
@@ -172,7 +172,7 @@ class _Publisher:
             with _without_credentials():
                 for entries in by_topic.values():
                     for batch in _batches(entries):
-                        send_narrowing(batch, receipts, partial(self._attempt, messages, entries, receipts))
+                        send_bisecting(batch, receipts, partial(self._attempt, messages, entries, receipts))
 
     def _attempt(
         self, chunk: Sequence[Message], entries: Mapping[Message, Entry], receipts: Receipts, batch: Sequence[Message]

@@ -95,8 +95,8 @@ class Clock:
         for shard in shards_on(self._queue, on, "advance"):
             with database_on(shard, on, "advance") as database:
                 database.change(_move_back, registry, length)
-        for outlet in registry.outlets.values():
-            outlet.shorten_pause(length)
+        for sender in registry.senders.values():
+            sender.shorten_pause(length)
 
 
 def _length(by: float | timedelta, days: float, hours: float, minutes: float, seconds: float) -> float:

@@ -11,7 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._admin.failed.failed_queries import group_failed
-from sqlqueue._admin.failed.stored_errors import describe_replay, find_stored_errors
+from sqlqueue._admin.failed.step_advice import describe_replay, find_stored_errors
 from sqlqueue._admin.jobs.display import can_run_now, timeline
 from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
 from sqlqueue._admin.jobs.records import JobRecord, select_records

@@ -13,11 +13,11 @@ import sqlalchemy as sa
 
 from sqlqueue._admin.batch_queries import list_batches
 from sqlqueue._admin.failed.failed_queries import count_failed, group_failed
-from sqlqueue._admin.fleet.workers import WorkerInfo
 from sqlqueue._admin.jobs.fair_keys import largest_backlogs
 from sqlqueue._admin.jobs.job_filter import MAX_ID
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from sqlqueue._admin.jobs.step_queries import untaken_signals
+from sqlqueue._admin.workers.worker_rows import WorkerInfo
 from sqlqueue._database import database_of
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.finished.statistics import done_by_queue, period_of, read_history, read_job_stats

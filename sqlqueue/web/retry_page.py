@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from sqlqueue._admin.failed.changed_retries import RetryChanges
-from sqlqueue._admin.failed.rewind_lines import describe_rewind
+from sqlqueue._admin.failed.step_advice import describe_rewind
 from sqlqueue._admin.failed.typed_arguments import TypedText, takes_anything
 from sqlqueue._admin.jobs.records import JobRecord
 from sqlqueue._model.arguments.encryption import PLACEHOLDERS

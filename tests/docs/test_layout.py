@@ -7,10 +7,12 @@ from __future__ import annotations
 import ast
 import re
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from sqlqueue import Fixed
 from tests.support.private_names import modules, private_names_of_others
 from tests.support.stepped import SteppedWorker
 
@@ -54,28 +56,49 @@ def test_the_table_of_transitions_names_functions_that_exist():
         assert f"\ndef {function}(" in (driver / f"{module}.py").read_text()
 
 
-@pytest.mark.parametrize(("jobs", "choice"), [(1, 0), (3, -1)], ids=["a lone job", "a group"])
-def test_jobs_pass_the_ten_stops_of_the_tour_in_their_order(queue, jobs, choice):
-    tour = (ROOT / "docs/contributing/architecture.md").read_text().split("## A tour of one job")[1].split("\n## ")[0]
+def stops_of(title, choice=0):
+    tour = (ROOT / "docs/contributing/architecture.md").read_text().split(f"## {title}")[1].split("\n## ")[0]
     rows = re.findall(r"\| `([\w/]+\.py)` \| `([^|]+)` \|", tour)
-    stops = [(file, functions.split("` or `")[choice]) for file, functions in rows]
-    assert len(stops) == 10
+    return [(file, functions.split("` or `")[choice]) for file, functions in rows]
+
+
+@contextmanager
+def passing(stops):
+    """The block has to call these functions in this order."""
 
     def follow(frame, event, argument):
         if event == "call" and stops and frame.f_code.co_qualname == stops[0][1] and frame.f_code.co_filename.endswith(stops[0][0]):
             del stops[0]
 
-    job = queue.job(name="job")(lambda: None)
     sys.setprofile(follow)
     try:
+        yield
+    finally:
+        sys.setprofile(None)
+    assert stops == []
+
+
+@pytest.mark.parametrize(("jobs", "choice"), [(1, 0), (3, -1)], ids=["a lone job", "a group"])
+def test_jobs_pass_the_ten_stops_of_the_tour_in_their_order(queue, jobs, choice):
+    stops = stops_of("A tour of one job", choice)
+    assert len(stops) == 10
+    job = queue.job(name="job")(lambda: None)
+    with passing(stops):
         with queue.begin() as session:
             for _ in range(jobs):
                 job.push(session)
         with SteppedWorker(queue) as worker:
             worker.run_until(lambda: worker.counts["done"] == jobs)
-    finally:
-        sys.setprofile(None)
-    assert stops == []
+
+
+def test_a_failing_job_passes_the_stops_of_its_tour_in_their_order(queue):
+    stops = stops_of("A tour of a failing job")
+    assert len(stops) == 7
+    id = queue.job(name="job", max_attempts=2, backoff=Fixed(0))(lambda: 1 / 0).enqueue_now().id
+    with passing(stops):
+        with SteppedWorker(queue) as worker:
+            worker.run_until(lambda: worker.counts["failed"] == 1)
+        queue.failed.retry(id=id)
 
 
 @pytest.mark.integration

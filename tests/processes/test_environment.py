@@ -72,7 +72,7 @@ def test_a_hangup_that_is_ignored_or_handled_at_the_start_stays_so(host, handler
 def test_a_thread_that_a_job_has_left_is_named_and_the_worker_exits(host, options):
     """H4: a worker that has stopped exits."""
     with (host.folder / "jobs.py").open("a") as file:
-        file.write("import sqlqueue._worker.process.forced_exit as lingering; lingering.GRACE = 0.1")
+        file.write("import sqlqueue._worker.process.forced_exit as forced_exit; forced_exit.STAGE_TIMEOUT = 0.1")
     host.push("linger")
     program = start(host, "pass", f"--stop-when-empty {options}")
     assert program.wait() == 0

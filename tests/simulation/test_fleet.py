@@ -216,7 +216,11 @@ PLANTED = {
         check_like_one_worker,
         "the fleet has polled",
     ),
-    "queues are ignored": (("sqlqueue._admin.fleet.workers.queue_list", lambda queues: ","), check_separate_queues, "the median wait"),
+    "queues are ignored": (
+        ("sqlqueue._admin.workers.worker_rows.queue_list", lambda queues: ","),
+        check_separate_queues,
+        "the median wait",
+    ),
     "due times are ignored": (
         ("sqlqueue._consumer.finding.finder.Finder.timers", lambda *arguments: (None, None)),
         partial(check_like_one_worker, kind="delayed"),

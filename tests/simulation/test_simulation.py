@@ -55,7 +55,7 @@ def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
 def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, workload, kind):
     monkeypatch.setattr(FairLane, "is_contended", False)
     monkeypatch.setattr(search, "share_out", lambda count, contenders: [contenders[0].name] * count)
-    with pytest.raises(AssertionError, match=f"the {kind} .* has had no turn"):  # noqa: PT012
+    with pytest.raises(AssertionError, match=f"the {kind} .* has not been served"):  # noqa: PT012
         for round in range(5):
             simulate(list(WORKLOADS).index(workload) + round * (len(WORKLOADS) + 1))
 

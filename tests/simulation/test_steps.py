@@ -143,7 +143,7 @@ FAULTS = {
     "the count of failures starts over": ("sqlqueue._execution.steps.retries.failures_in", lambda backoff: 0, "D1"),
     "a backoff is skipped": ("sqlqueue._execution.steps.retries.StepRetries.end_backoff", lambda *arguments: None, "I4"),
     "a finally runs its step": ("sqlqueue._execution.steps.runner.RunSteps._check_run", lambda self: None, "D1 .* in a finally"),
-    "steps in flight are dropped": ("sqlqueue._execution.steps.branches.Branches.fly", fly_unseen, "D1"),
+    "steps in flight are dropped": ("sqlqueue._execution.steps.branches.Branches.run_new_work", fly_unseen, "D1"),
     "a busy task is left behind": ("sqlqueue._execution.steps.branches.find_busy", lambda *arguments: None, "D3"),
     "only one branch wakes its job": ("sqlqueue._execution.steps.branches.suspend", suspend_for_one_wait, "(D2|I4)"),
     "values are out of order": ("sqlqueue._features.steps.mailboxes._value_key", swap_neighbours, "D4 .* has received"),

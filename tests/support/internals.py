@@ -1,7 +1,8 @@
 """
-The one door through which tests reach private names of the package.
+The private names of the package that tests import, and helpers that read or change its private state.
 
-Tests use the public interface where they can. What stands here may change with the package, and then only here.
+Tests use the public interface where they can. A rename has to be followed here, and also in the tests that patch a name by its dotted path,
+read a private attribute, or hold the code of a subprocess.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ import pytest
 from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import report_cache
 from sqlqueue._admin.failed import failed_queries as failed_jobs
-from sqlqueue._admin.fleet.workers import Idle, register_worker
 from sqlqueue._admin.storage.pruning import prune_keys
 from sqlqueue._admin.storage.reencryption import reencrypt
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
+from sqlqueue._admin.workers.worker_rows import Idle, register_worker
 from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.crash_recovery import Quarantine, quarantine_of
@@ -169,7 +170,7 @@ from sqlqueue.migrations import _locking as migration_locking
 from sqlqueue.migrations._create_all import POSTGRESQL_STORAGE
 from sqlqueue.relay import _backpressure as relay_backpressure
 from sqlqueue.relay import _sender as relay_sender
-from sqlqueue.relay._bisecting import send_narrowing
+from sqlqueue.relay._bisecting import send_bisecting
 
 __all__ = [
     "ABANDONED",
@@ -361,7 +362,7 @@ __all__ = [
     "scheduler_of",
     "search",
     "seconds",
-    "send_narrowing",
+    "send_bisecting",
     "server_sessions",
     "services_for",
     "set_clock",

@@ -19,8 +19,8 @@ from click.testing import CliRunner
 from kombu.exceptions import OperationalError
 
 from sqlqueue import NotConfigured, Queue, Sensitive, UnusableDatabase
-from sqlqueue._admin.fleet.workers import report_trouble
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
+from sqlqueue._admin.workers.worker_rows import report_trouble
 from sqlqueue._queue import parts_of
 from sqlqueue.celery import attach
 from tests.support.cli import done

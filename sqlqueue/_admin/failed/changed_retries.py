@@ -25,9 +25,9 @@ from sqlqueue.errors import OptionError, StepError
 
 from .argument_changes import changed_payload
 from .retry_reports import RetryReport, retry_and_report
-from .stored_errors import describe_replay, find_stored_errors
+from .step_advice import describe_replay, find_stored_errors
 
-__all__ = ["ChangedRetries", "RetryChanges", "RetryPlan"]
+__all__ = ["ChangedRetries", "RetryChanges"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,6 @@ from .states import FINISHED
 from .step_queries import StepInfo
 
 __all__ = [
-    "TimelineEntry",
     "can_run_now",
     "describe_wait",
     "format_age",

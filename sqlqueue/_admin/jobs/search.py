@@ -33,7 +33,7 @@ from .search_terms import Term
 from .states import in_state, state_of
 from .step_queries import jobs_with_key
 from .task_details import task_id_of
-from .wait_names import with_waits
+from .why_waiting import with_waits
 
 __all__ = ["Search"]
 
@@ -242,6 +242,6 @@ class Search:
 
     def _task_ids(self, row: sa.RowMapping) -> tuple[str | None, str]:
         """
-        A made-up id proves itself, so it is found without the task's code.
+        A generated task id contains its job's id, so it is found without the task's code.
         """
         return task_id_of(row, self.registry, self.shard), made_up_id(self.shard, str(row["name"]), row["id"])

@@ -1,26 +1,28 @@
 """
-Why a queued job is not running.
+Why a queued job is not running: in full for one job, and in a few words for lists.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.fleet.workers import describe_unserved, unserved_queues
+from sqlqueue._admin.workers.worker_rows import describe_unserved, unserved_queues
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Tables
-from sqlqueue._driver.states import Reservation, wait_reason
-from sqlqueue._features.waiting.gates import find_blockers
+from sqlqueue._driver.states import SUSPENSIONS, Reservation, wait_reason
+from sqlqueue._features.waiting.gates import find_blockers, name_of_gate
 from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._model.arguments.serialization import HIDDEN
 
-from .display import describe_wait
+from .display import describe_wait, subject_of
 from .records import JobRecord
 from .states import QUEUED
+from .step_queries import StepInfo, open_waits
 
-__all__ = ["explain"]
+__all__ = ["explain", "with_waits"]
 
 MAX_WAITS = 3
 
@@ -67,3 +69,29 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
     if job.state == "retrying":
         return f"it backs off until {until} after attempt {job.attempts}"
     return f"it is delayed until {until}"
+
+
+def with_waits(
+    connection: sa.Connection, tables: Tables, rows: Sequence[sa.RowMapping], jobs: Sequence[JobRecord]
+) -> list[JobRecord]:
+    """
+    Fill in `waits` and `waits_for`. It takes one query for all suspended jobs, and none without any.
+    """
+    pairs = [(job, Reservation.of(row).holder) for job, row in zip(jobs, rows, strict=True)]
+    suspended = [job.id for job, holder in pairs if job.state == "delayed" and holder in SUSPENSIONS]
+    waits = open_waits(connection, tables, suspended)
+    return [
+        replace(job, waits=waits.get(job.id, ()), waits_for=_name(job, holder, waits.get(job.id, ())))
+        for job, holder in pairs
+    ]
+
+
+def _name(job: JobRecord, holder: str | None, waits: Sequence[StepInfo]) -> str | None:
+    if waits:
+        more = f" and {len(waits) - 1:,} more" if len(waits) > 1 else ""
+        return f"{subject_of(waits[-1])}{more}"
+    if job.state == "blocked":
+        return name_of_gate(holder)
+    if job.state in ("delayed", "retrying") and (reason := wait_reason(holder)):
+        return f"another try after a {reason}"
+    return None

@@ -12,7 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.fleet.workers import list_workers
+from sqlqueue._admin.workers.worker_rows import list_workers
 from sqlqueue._database import database_of
 from sqlqueue._database.controls import COPIED_FROM, LAST_BATCH_ID, RESTART, SCHEMA_VERSION, list_controls, set_control
 from sqlqueue._database.id_counters import highest_references, last_id

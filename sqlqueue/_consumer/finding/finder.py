@@ -54,13 +54,13 @@ class Finder:
     Others only report events to it.
 
     Args:
-        held_queues: returns the queues that a relay holds during an outage of its broker.
+        backed_off_queues: returns the queues whose relays are backing off from their brokers.
     """
 
     def __init__(
-        self, database: QueueDatabase, held_queues: Callable[[], Set[str]], clock: Callable[[], float]
+        self, database: QueueDatabase, backed_off_queues: Callable[[], Set[str]], clock: Callable[[], float]
     ) -> None:
-        self.held_queues = held_queues
+        self.backed_off_queues = backed_off_queues
         self.paused: frozenset[str] = frozenset()
         self.lookahead = 0
         """Above 0 while claims find mostly blocked jobs."""
@@ -170,9 +170,9 @@ class Finder:
 
     def open(self, lanes: list[Lane]) -> list[Lane]:
         """
-        The lanes of queues that are neither paused nor held.
+        The lanes of queues that are not paused, and whose relays are not backing off.
         """
-        closed = self.paused | self.held_queues()
+        closed = self.paused | self.backed_off_queues()
         return [lane for lane in lanes if lane.queue not in closed] if closed else lanes
 
     def open_lanes(self, queues: Sequence[str]) -> list[Lane]:
@@ -248,7 +248,7 @@ class Finder:
 
 def _next_lookahead(admitted: Admitted) -> int:
     """
-    The next claim's lookahead. It doubles while claims find mostly blocked jobs, so that those are parked in bulk.
+    How many extra rows the next claim leases. That doubles while most jobs are blocked, to park them in bulk.
     """
     if admitted.surplus or len(admitted.parked) <= len(admitted.deliveries):
         return 0

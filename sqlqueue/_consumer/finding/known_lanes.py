@@ -86,7 +86,7 @@ class KnownLanes:
         """
         The due time from which a probe has to read each lane.
 
-        A job is committed some time after it was due. So each tick looks back 4 s, every second one 8 s, every fourth
+        A job is committed some time after it was due. So each probe looks back 4 s, every second one 8 s, every fourth
         one 16 s, and so on: a late job waits for a small part of its delay, and the cost grows with the logarithm of
         the snapshot's age.
         """

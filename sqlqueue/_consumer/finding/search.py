@@ -221,7 +221,7 @@ class Search:
 
 def _without_picks(picks: list[str], queue: str, *, keep: int) -> list[str]:
     """
-    The picks without those of one queue, except for its first `keep`.
+    Drop all but the first `keep` occurrences of a queue from a list of queue names.
     """
     seen = itertools.count()
     return [name for name in picks if name != queue or next(seen) < keep]

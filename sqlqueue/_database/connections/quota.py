@@ -92,7 +92,8 @@ class ConnectionQuota:
 
     def _has_room(self, urgency: Urgency) -> bool:
         """
-        Whether the budget allows this transaction. Chores and controls may block, so they never fill the budget alone.
+        Whether the budget allows this transaction. Maintenance and controls may block, so they never fill the budget
+        alone.
         """
         free = BUSY_CONNECTIONS - self._in_use()
         if free != 1:

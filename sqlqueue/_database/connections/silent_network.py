@@ -31,7 +31,7 @@ from sqlqueue._model.threads import start_thread
 
 from .instrumentation import uninstrumented
 
-__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "Pooled", "SilenceWatch", "own_wait"]
+__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "PendingIO", "SilenceWatch", "own_wait"]
 
 TICK = 2.5
 """Seconds. Silence is counted in ticks of the watching thread, so it does not grow while the process is frozen."""
@@ -96,7 +96,7 @@ class PendingIO:
 
     def count(self) -> None:
         """
-        Count a tick, or start over if data has moved.
+        Count one more interval of silence, or start over if data has moved.
         """
         if self.has_moved() or self.dbapi_connection is None:  # connecting has its own timeout
             self.ticks = 0

@@ -407,7 +407,7 @@ class Database(ABC):
 
     def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
         """
-        As `findings`: the transactions that have kept the server from removing old rows for a minute.
+        Like `findings`, for the transactions that have kept the server from removing old rows for a minute.
         """
         yield from ()
 

@@ -13,7 +13,7 @@ from sqlqueue._database.errors import is_temporary
 
 from .process_list import list_sessions
 
-__all__ = ["LockWaits", "lock_waits"]
+__all__ = ["lock_waits"]
 
 # Each returns pairs of a waiting session and a session that blocks it.
 ON_POSTGRESQL = "SELECT pid, unnest(pg_blocking_pids(pid)) FROM pg_locks WHERE NOT granted"

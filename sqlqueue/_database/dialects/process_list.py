@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-__all__ = ["ListedSession", "list_sessions"]
+__all__ = ["list_sessions"]
 
 SET_CHARACTER_SET = sa.text("SET character_set_results = :name")
 

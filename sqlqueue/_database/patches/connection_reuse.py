@@ -88,7 +88,7 @@ class KeepingPool(ShrinkingPool):
 
     def take_kept(self, terms: object, *, can_repeat: bool = False) -> Any:
         """
-        The connection that was kept last, if that was under equal terms and it needs no ping yet. Otherwise None.
+        The connection that was kept last, if it has the same worker and `generation` and needs no ping yet.
 
         Args:
             can_repeat: the caller tries again if the connection is lost, so it may have been idle for longer.

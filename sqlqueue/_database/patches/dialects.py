@@ -15,7 +15,6 @@ import sqlalchemy as sa
 __all__ = [
     "EXECUTING",
     "QUICK",
-    "ConnectHook",
     "calling_after_commit",
     "intercepting_connects",
     "skip_commits_in_autocommit",

@@ -1,5 +1,5 @@
 """
-Steps at once: decides when each task of an async handler may go on. Such a task is called a branch.
+Concurrent steps: decides when each task of an async handler may go on. Such a task is called a branch.
 
 A handler that awaits all steps itself never waits here. Once a branch calls a step, a coordinator applies these rules:
 
@@ -90,7 +90,7 @@ class Branches:
         self._replays: list[_Waiter] = []
         self._starts: list[_Waiter] = []
         self._errors: list[_Waiter] = []
-        self._parked: list[_Waiter] = []
+        self._waiting: list[_Waiter] = []
 
         self._raised_in: set[Task | None] = set()
         """The tasks that have had an error since new work last started."""
@@ -142,7 +142,7 @@ class Branches:
 
     async def holding(self, work: Awaitable[T]) -> T:
         """
-        Await something on which the next decision depends.
+        Await something, and let no branch go on until it has ended.
         """
         self._holds += 1
         try:
@@ -162,7 +162,7 @@ class Branches:
     async def wait_to_raise(self, number: int) -> None:
         await self._wait_in(self._errors, number)
 
-    async def park(self, number: int, wait: Suspension) -> None:
+    async def await_suspension(self, number: int, wait: Suspension) -> None:
         """
         Suspend the job as soon as no branch can go on. Returns if the wait has to be checked again before that.
         """
@@ -172,7 +172,7 @@ class Branches:
                 await asyncio.sleep(0)
                 suspend(self._run, [wait])
             self._coordinator = asyncio.create_task(self._coordinate())
-        await self._wait_in(self._parked, number, wait)
+        await self._wait_in(self._waiting, number, wait)
 
     def unwind(self) -> None:
         """
@@ -183,9 +183,9 @@ class Branches:
             self._has_cancelled_handler = self._run.task.cancel()
         self._is_unwinding = True
 
-    async def fly(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_new_work(self, work: Coroutine[Any, Any, T]) -> T:
         """
-        Do new work. Once there are branches, whoever cancels the caller has to wait until the work is recorded.
+        Run a step that is not stored yet. Among branches, a cancellation waits until the step is recorded.
         """
         self.in_flight += 1
         try:
@@ -239,8 +239,8 @@ class Branches:
         while True:
             await _let_tasks_run()
             has_work = self.in_flight or self._holds or self._starts or self._replays or self._errors
-            unparked = self._branches - {waiter.task for waiter in self._parked}
-            if not (has_work or (any(map(is_working, unparked)) and self._may_wait_longer())):
+            others = self._branches - {waiter.task for waiter in self._waiting}
+            if not (has_work or (any(map(is_working, others)) and self._may_wait_longer())):
                 break
             await asyncio.sleep(POLL)
         await _let_tasks_run()  # for the error of a branch that has just ended
@@ -249,7 +249,7 @@ class Branches:
         assert self._coordinator is not None
         self._is_closed = True
         self._coordinator.cancel()
-        for waiter in (*self._replays, *self._starts, *self._errors, *self._parked):
+        for waiter in (*self._replays, *self._starts, *self._errors, *self._waiting):
             waiter.release.cancel()
 
     def _branch_ended(self, task: Task) -> None:
@@ -301,17 +301,17 @@ class Branches:
         """
         if self._replays:
             return self._replay_next()
-        for line in (self._starts, self._errors, self._parked):
+        for line in (self._starts, self._errors, self._waiting):
             line[:] = sorted(waiter for waiter in line if not waiter.release.done())
-        if self._run.halted_by is not None and (self._starts or self._parked):
+        if self._run.halted_by is not None and (self._starts or self._waiting):
             _release(self._starts)
-            _release(self._parked)
+            _release(self._waiting)
             return 0
         if self._errors:
             return self._wait_for_flights() if self.in_flight else self._raise_errors()
         if self._starts:
             return self._start_work()
-        return self._suspend_if_idle() if self._parked and not self._has_returned else None
+        return self._suspend_if_idle() if self._waiting and not self._has_returned else None
 
     def _replay_next(self) -> float:
         """
@@ -342,7 +342,7 @@ class Branches:
         if self._run.watch is not None:  # the pause must not use up the job's timeout
             self._clean_up_limit = min(BUSY_LIMIT, max((self._run.watch.due - time.monotonic()) / 2, PAUSE))
         _release(self._errors)
-        _release(self._parked)  # going on waiting is new work, so it stores the errors
+        _release(self._waiting)  # going on waiting is new work, so it stores the errors
         return 0
 
     def _start_work(self) -> float:
@@ -381,7 +381,7 @@ class Branches:
         """
         While other branches are at work, a short backoff or sleep ends without a suspension.
         """
-        waits = [waiter.wait for waiter in self._parked if waiter.wait is not None]
+        waits = [waiter.wait for waiter in self._waiting if waiter.wait is not None]
         was_idle = self._is_idle
         self._is_idle = not (self.in_flight or (self._has_busy_task() and self._may_wait_longer()))
         if self._is_idle and not was_idle:  # look again: a task that has just failed has not woken its parent yet
@@ -393,11 +393,11 @@ class Branches:
             return 0
         if _now() >= self._changed_at + POLL:  # a wait whose key is locked stays due
             now = self._run.delivery.clock()
-            _release([waiter for waiter in self._parked if waiter.wait is not None and waiter.wait.ends <= now])
+            _release([waiter for waiter in self._waiting if waiter.wait is not None and waiter.wait.ends <= now])
         return PAUSE
 
     def _warn_if_inside_timeout(self) -> None:
-        tasks = (self._run.task, *(waiter.task for waiter in self._parked))
+        tasks = (self._run.task, *(waiter.task for waiter in self._waiting))
         if any(task and is_inside_timeout(task) for task in tasks):
             log.warning(INSIDE_TIMEOUT, *self._run.held.label, job=self._run.delivery)
 
@@ -405,16 +405,16 @@ class Branches:
         """
         Whether a task may be on its way to a step.
         """
-        parked = [waiter.task for waiter in self._parked]
+        waiting = [waiter.task for waiter in self._waiting]
         if self._busy is not None:  # first, because `tasks_of` reads the tasks of all jobs
-            self._busy = find_busy([self._busy], parked)
+            self._busy = find_busy([self._busy], waiting)
         if self._busy is None:
-            self._busy = find_busy([*self._branches, *tasks_of(self._run)], parked)
+            self._busy = find_busy([*self._branches, *tasks_of(self._run)], waiting)
         return self._busy is not None
 
     def _may_wait_longer(self) -> bool:
         """
-        Whether a busy task gets more time. If not, this warns.
+        Whether a busy task may delay the job's suspension any longer. If not, this warns.
         """
         has_time = self._run.watch is None or self._run.watch.due - time.monotonic() > 2 * PAUSE
         if has_time and _now() < self._changed_at + BUSY_LIMIT:

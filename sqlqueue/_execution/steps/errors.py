@@ -91,7 +91,7 @@ class StepErrors:
 
     def store_caught(self) -> None:
         """
-        Store the errors that were raised. Call it before any new work.
+        Store the errors that were raised. Call it before any step that is not stored yet.
         """
         while self._raised:
             self._raised[0]()

@@ -46,7 +46,7 @@ from sqlqueue.errors import StaleDelivery, StepError
 
 from .recorder import Recorded, recorder_of
 
-__all__ = ["Operation", "StepFailed", "StepHistory"]
+__all__ = ["StepFailed", "StepHistory"]
 
 T = TypeVar("T")
 Operation = Callable[[sa.Connection, Tables], T]
@@ -125,7 +125,7 @@ class StepHistory:
 
     def begin_again(self, step: Step) -> None:
         """
-        Move a wait that has outlasted a retry from an earlier step behind the steps that have run again.
+        After a retry from an earlier step, reorder a wait that was kept, so that it follows the repeated steps.
         """
         started_at = self._next_start()
         self.write(partial(set_start, step=step._replace(started_at=started_at, checksum=None)))

@@ -219,9 +219,9 @@ class RunSteps:
             self._check_run()
             self._check_new_work(name)
             try:
-                return await branches.fly(new_work(self._history.reach(kind, name)))
+                return await branches.run_new_work(new_work(self._history.reach(kind, name)))
             except StillWaiting as waiting:
-                await branches.park(number, waiting.wait)
+                await branches.await_suspension(number, waiting.wait)
 
     async def _load(self) -> None:
         async with self._connection_lock.lock:

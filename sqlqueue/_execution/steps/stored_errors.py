@@ -16,7 +16,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, TypeAlias
 from uuid import UUID
 
 from sqlqueue._database.errors import DRIVERS
@@ -26,6 +26,8 @@ from sqlqueue._model.text.failure import NOT_RECORDED, STORED_MODULES, clean_tex
 from sqlqueue.errors import ArgumentError
 
 __all__ = ["restore_error", "store_error"]
+
+ClassesByName: TypeAlias = dict[tuple[str, str], list[type]]
 
 MAX_TEXT = 2000
 MAX_VALUES = 20
@@ -41,7 +43,7 @@ def store_error(error: BaseException, *, is_sensitive: bool, **details: int) -> 
 
 
 def restore_error(text: str) -> BaseException:
-    loaded: dict[tuple[str, str], list[type]] = {}
+    loaded: ClassesByName = {}
     seen: set[int] = set()
     waiting: list[type] = [BaseException, Enum]
     while waiting:
@@ -158,7 +160,7 @@ class _LostAttribute:
         raise AttributeError(f"the attribute {self._name!r} was not stored", name=self._name, obj=error)
 
 
-def _restored_attributes(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> dict[str, Any]:
+def _restored_attributes(stored: dict[str, Any], loaded: ClassesByName) -> dict[str, Any]:
     attributes = {"args": tuple(stored.get("args", [stored["message"]])), **stored.get("attributes", {})}
     for name, text in stored.get("typed", {}).items():
         attributes[name] = read_value(text, name)
@@ -193,7 +195,7 @@ def _is_list(name: str, value: Any) -> bool:
     return is_list and len(str(value)) <= MAX_TEXT
 
 
-def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]]) -> BaseException:
+def _restored(stored: dict[str, Any], loaded: ClassesByName) -> BaseException:
     module, name = stored["classes"][0]
     message = stored["message"]
     members = [_restored(member, loaded) for member in stored.get("members", ())]

@@ -59,11 +59,11 @@ def _variables_of(task: Any) -> Context:
     return next((part for part in gc.get_referents(task) if type(part) is Context), Context())
 
 
-def find_busy(tasks: Iterable[Future], parked: Iterable[Task | None]) -> Future | None:
+def find_busy(tasks: Iterable[Future], waiting: Iterable[Task | None]) -> Future | None:
     """
-    Follow what these tasks await, and return a task or future that does not depend on the parked ones alone.
+    Follow what these tasks await, and return a task or future that does not depend on the waiting ones alone.
     """
-    seen: set[Future | None] = set(parked)
+    seen: set[Future | None] = set(waiting)
     unseen = [task for task in tasks if not task.done()]
     while unseen:
         future = unseen.pop()

@@ -110,7 +110,7 @@ class Watch:
 
     def raise_if_due(self) -> None:
         """
-        Raise JobTimeout if the time is up, in place of an interruption that a shield has held back.
+        Raise JobTimeout if the time is up, in place of an interruption that `shielded` has held back.
         """
         if self.fired or time.monotonic() >= self.due:
             self.fired = True

@@ -17,14 +17,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import (
-    delete_by_keys,
-    has_steps,
-    now,
-    read_clock,
-    table_name,
-    update_row,
-)
+from sqlqueue._database import delete_by_keys, has_steps, now, read_clock, table_name, update_row
 from sqlqueue._database.cursors import fetch_all, for_driver
 from sqlqueue._database.schema import Query, Tables, built_once, in_utc
 from sqlqueue._database.versions import has_v4

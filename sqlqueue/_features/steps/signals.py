@@ -38,7 +38,6 @@ from sqlqueue.errors import StepError
 __all__ = [
     "KEEP_SECONDS",
     "SENT",
-    "TAKEN",
     "USE_A_MAILBOX",
     "WAITING",
     "Answer",
@@ -250,7 +249,7 @@ def _lock_free_rows(connection: sa.Connection, tables: Tables, keys: Sequence[st
 
 def _living(connection: sa.Connection, tables: Tables, job_ids: Sequence[int | None]) -> set[int]:
     """
-    Those of the jobs that are queued or failed.
+    Those of the jobs that still exist in the jobs table or the failed table.
     """
     ids = [id for id in job_ids if id is not None]
     found = (sa.select(table.c.id).where(table.c.id.in_(ids)) for table in (tables.jobs, tables.failed))

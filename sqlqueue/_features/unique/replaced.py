@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
 from sqlqueue._database.schema import Query, Tables, built_once
 
-__all__ = ["ReplacedJobs", "lock_replaced"]
+__all__ = ["lock_replaced"]
 
 
 class ReplacedJobs(NamedTuple):

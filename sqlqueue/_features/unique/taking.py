@@ -192,14 +192,15 @@ def take_over(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> boo
     """
     Take a key from its owner, for `own_keys`. Returns False if it has another owner by now.
 
-    That cannot happen to an overdue owner, whose key `find_owner` has locked.
+    That cannot happen to an owner past its deadline, whose key `find_owner` has locked.
     """
     return connection.execute(_take_over(tables), {"taken": owner.key, "old": owner.job_id or 0}).rowcount > 0
 
 
 def _hold_back(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> None:
     """
-    Keep a job from starting on another node before the transaction of its duplicate commits, or else fail that one.
+    On Galera, keep a job from starting on another node before the transaction of its duplicate commits, or else fail
+    that one.
     """
     assert owner.job_id is not None
     database_of(connection.dialect).replicate_locks(connection, tables.keys, [owner.key])
@@ -212,7 +213,7 @@ def _held_back_by(connection: sa.Connection) -> set[int]:
 
 def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
     """
-    Return a key to a retried job, if `unique_for` has kept it for that job or an overdue job holds it.
+    Return a key to a retried job, if `unique_for` has kept it for that job or its holder is past its deadline.
 
     Call it after `reserve_keys`.
     """

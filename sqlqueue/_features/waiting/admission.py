@@ -142,7 +142,8 @@ class Admission:
 
     def lock(self, claimed: Sequence[Delivery] = (), *, only: str | None = None) -> None:
         """
-        Lock the keys of these jobs, and all keys that were left since the last call, or `only` those of one kind.
+        Lock the keys of these jobs, and all keys that may have got room since the last call, or `only` those of one
+        kind.
         """
         later = {key for key in self._left if key[0] != only} if only else set()
         left = self._left - later - self.locked_keys

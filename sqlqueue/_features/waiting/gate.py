@@ -16,12 +16,14 @@ from sqlqueue._database.schema import Query, Tables
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 
-__all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
+__all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "LockRows", "RivalQueries", "gated", "keys_of", "lines_of"]
 
 TURN = "turn"
 LIMIT = "limit"
 Key: TypeAlias = tuple[str, Any]
 """The kind of a gate, and one of its keys."""
+RivalQueries: TypeAlias = tuple[list[str], dict[str, Any]]
+LockRows: TypeAlias = tuple[sa.Table, list[dict[str, Any]]]
 
 
 def keys_of(delivery: Delivery) -> list[Key]:
@@ -156,13 +158,13 @@ class Gate(ABC):
 
     @staticmethod
     @abstractmethod
-    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+    def lock_rows(tables: Tables, keys: Collection[str]) -> LockRows:
         """
         The rows that `lock` locks or inserts for these keys.
         """
 
     @staticmethod
-    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> RivalQueries:
         """
         Scalar queries for waiting jobs that may have precedence over the rest of this series, and their parameters.
         """

@@ -5,7 +5,6 @@ The kinds of gates, and the questions that are put to all of them without a lock
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Any
 
 import sqlalchemy as sa
 
@@ -15,7 +14,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.grace import Grace, cautious_grace
 from sqlqueue._model.key_kinds import KeyKind, is_limit
 
-from .gate import Blocker, Gate, Key, keys_of
+from .gate import Blocker, Gate, Key, RivalQueries, keys_of
 from .holds import current_holds
 from .limits.limits import Limits
 from .old_snapshots import SnapshotWatch
@@ -83,7 +82,7 @@ def stalled_keys(
 
 def concerns_each_worker(kinds: Collection[str]) -> bool:
     """
-    Whether workers see different stalls in these kinds of gates. Each has its own rates, and its own code.
+    Whether workers see different stalls in these kinds of gates. Their code and per-worker rates differ.
     """
     return Throttles.kind in kinds
 
@@ -95,7 +94,7 @@ def may_last(key: Key) -> bool:
     return key[0] == Throttles.kind
 
 
-def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> RivalQueries:
     ((kind, _),) = keys_of(member)
     return GATES[kind].rivals(connection, tables, member)
 

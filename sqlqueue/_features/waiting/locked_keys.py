@@ -1,7 +1,7 @@
 """
 Order keys, limits and batches whose rows another transaction holds for long, such as that of a worker that was cut off.
 
-Claims and settlements leave such a key alone, so that only its own jobs wait. The repair hands it on when it is free
+Claims and settlements leave such a key alone, so that only its own jobs wait. The repair wakes them when it is free
 again.
 """
 
@@ -24,7 +24,7 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.sockets import SILENCE
 from sqlqueue._model.logs import log
 
-from .gate import Key
+from .gate import Key, LockRows
 from .gates import GATES
 
 __all__ = ["BATCH", "RECHECK_SECONDS", "LockedKeys"]
@@ -168,7 +168,7 @@ class LockedKeys:
             read_by_keys(connection, query, [row[column.name] for row in rows])
             yield
 
-    def _rows(self, kind: str, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:
+    def _rows(self, kind: str, keys: Collection[Any]) -> LockRows:
         if kind == BATCH:
             return self._tables.batches, [{"id": id} for id in sorted(keys)]
         return GATES[kind].lock_rows(self._tables, keys)

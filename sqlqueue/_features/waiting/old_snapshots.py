@@ -3,8 +3,8 @@ Notices an old snapshot on PostgreSQL, and decides which keys use the journal me
 
 Release 0.3 cannot read the journal, and its producers do not lower floors. So upgraded tables use it only once an
 operator has said that such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that
-is noticed, the *fence* stops it: holds under the id that forwarded rows name. It parks its jobs until the rows are
-restored or the fence ends.
+is noticed, the *barrier* stops it: holds under the id that forwarded rows name. It parks its jobs until the rows are
+restored or the barrier ends.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ __all__ = ["SnapshotWatch"]
 
 MIN_XID_AGE = 200  # a snapshot is old after so many transactions, if it is also older than all samples
 MAX_SAMPLES = 3
-BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the fence
-FENCE_SECONDS = 900.0
+BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the barrier
+BARRIER_SECONDS = 900.0
 RENEW_EVERY = 60.0
 
 
@@ -50,12 +50,12 @@ class SnapshotWatch:
         """The next horizon, and the transactions that have to end first."""
         self._samples: deque[int] = deque(maxlen=MAX_SAMPLES)
         """The next transaction id at the time of each sample."""
-        self._fenced_at = -math.inf
+        self._renewed_at = -math.inf
         self._uses: Counter[str] = Counter()
 
     @property
     def is_on(self) -> bool:
-        return time.monotonic() - self._fenced_at < 2 * RENEW_EVERY
+        return time.monotonic() - self._renewed_at < 2 * RENEW_EVERY
 
     def forwards(self, key: str, entry: Entry | None) -> bool:
         """
@@ -81,7 +81,7 @@ class SnapshotWatch:
         is_old = bool(self._samples) and oldest < min(self._samples[0], following - MIN_XID_AGE)
         self._samples.append(following)
         if not is_old or write(lambda connection: _has_earlier_release(connection, tables)):
-            self._fenced_at = -math.inf
+            self._renewed_at = -math.inf
             self._uses = Counter()
             # After a failover, ids may be lower than they were.
             self.horizon = 0
@@ -89,15 +89,15 @@ class SnapshotWatch:
             self._awaited = None
             return
         began = time.monotonic()
-        if began - self._fenced_at > RENEW_EVERY:
-            write(lambda connection: _renew_fence(connection, tables))
-            self._fenced_at = began
+        if began - self._renewed_at > RENEW_EVERY:
+            write(lambda connection: _renew_barrier(connection, tables))
+            self._renewed_at = began
             self._uses = Counter()
         self._raise_horizon(write, tables)
 
     def _raise_horizon(self, write: Run, tables: Tables) -> None:
         """
-        Raise the horizon to a claimed id, once the transactions that were writing at that time have ended.
+        Raise the id below which all jobs are known to be committed, once the writers at its claim have ended.
 
         A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to a
         transaction that is writing now.
@@ -123,6 +123,6 @@ def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
     return serves_older_releases(connection, tables) or has_worker_of(connection, tables, WITHOUT_JOURNAL)
 
 
-def _renew_fence(connection: sa.Connection, tables: Tables) -> None:
+def _renew_barrier(connection: sa.Connection, tables: Tables) -> None:
     for id in (FORWARDED, -FORWARDED):  # a slot stores its holder's id as it is, and a turn stores it negated
-        start_hold(connection, tables, (id, OWNER), FENCE_SECONDS)
+        start_hold(connection, tables, (id, OWNER), BARRIER_SECONDS)

@@ -8,7 +8,6 @@ claim parks it. The end of a job whose unique key has gone to another one wakes 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence, Set
-from typing import Any
 
 import sqlalchemy as sa
 
@@ -21,7 +20,7 @@ from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.key_kinds import LOCK, REPLACED_LIST, replaced_job_in, split_suffix
 from sqlqueue._model.runs.steps import Kind
 
-from .gate import Blocker, Gate
+from .gate import Blocker, Gate, LockRows
 from .holds import current_holds
 from .waiting_lists import WaitingLists
 
@@ -83,12 +82,12 @@ class Replacements(Gate):
         return sa.select(keys.key).where(keys.expires_at > FAR, keys.key.like(f"{REPLACED_LIST}%{LOCK}"))
 
     @staticmethod
-    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+    def lock_rows(tables: Tables, keys: Collection[str]) -> LockRows:
         return tables.keys, WaitingLists.lock_rows([REPLACED_LIST + key for key in keys])
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The old jobs that have a waiting list, and hold it up no longer.
+        The replaced jobs that have ended, although their replacements are still parked.
         """
         rows = self._connection.scalars(self.in_use(self._tables)).all()
         keys = {key for row in rows if (key := replaced_job_in(split_suffix(row)[0]))}

@@ -20,6 +20,8 @@ from sqlqueue._driver.states import is_parked, waits_for
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.key_kinds import WAITERS
 
+from .gate import RivalQueries
+
 __all__ = [
     "first_waiters",
     "rank_of",
@@ -102,9 +104,7 @@ def first_waiters(
         after = rows[-1].key
 
 
-def rival_queries(
-    connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int
-) -> tuple[list[str], dict[str, Any]]:
+def rival_queries(connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int) -> RivalQueries:
     """
     Queries for a waiter with a higher priority, and at a shared limit for a job with a fair key in this lane.
     """

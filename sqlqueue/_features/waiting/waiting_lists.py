@@ -14,14 +14,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import (
-    MAX_IDS_PER_STATEMENT,
-    Database,
-    database_of,
-    delete_by_keys,
-    lock_or_insert,
-    now,
-)
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, database_of, delete_by_keys, lock_or_insert, now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery

@@ -20,7 +20,7 @@ from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.deliveries.own_headers import CALLBACK_OF
 from sqlqueue._model.jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
 
-__all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
+__all__ = ["Change", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
 
 
 class Change(NamedTuple):

@@ -119,7 +119,7 @@ class Keyring:
 
     def without_precautions(self, payload: Mapping[str, Any]) -> Mapping[str, Any]:
         """
-        For display: the payload with those arguments decrypted that its producer did not know.
+        For display: decrypt the arguments that were encrypted only because the producer lacked the job's code.
 
         What the producer knew to be sensitive stays hidden, as the job's code here may lack that mark.
         """

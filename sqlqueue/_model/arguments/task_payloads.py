@@ -120,7 +120,8 @@ def task_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
 
 def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
     """
-    The entry of a task that has yet to run. None for other jobs, even if they carry the payload of an ended task.
+    The payload's "task" entry, if it has yet to run. None for other jobs, even if they carry the payload of an ended
+    task.
     """
     entry = task_entry(payload)
     return entry if entry is not None and "ending" not in entry else None
@@ -128,7 +129,7 @@ def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
 
 def kept_entry(payload: Mapping[str, Any]) -> dict[str, Any]:
     """
-    The reserved part of a kept task's payload: only what finds the task by its id. A task without a message has no id.
+    The metadata in a kept task's payload: only what finds the task by its id. A task without a message has no id.
     """
     entry = task_entry(payload) or {}
     return {RESERVED: {TASK: {name: entry[name] for name in ("library", "id") if name in entry}}}

@@ -147,7 +147,7 @@ class Delivery:
     @property
     def is_gated(self) -> bool:
         """
-        Whether other jobs may be parked behind it.
+        Whether it has an order key or a limit, so that other jobs may be parked behind it.
         """
         return self.ordered_by is not None or bool(self.limits)
 

@@ -130,7 +130,7 @@ class HeldJob:
 
     def note(self, **changes: Any) -> None:
         """
-        Set fields of the report.
+        Set fields of the job's `RunReport`.
         """
         report = self.report._replace(**changes)
         self.report = report

@@ -33,7 +33,6 @@ __all__ = [
     "StepFunction",
     "StepRunner",
     "WaitRequest",
-    "WaitTime",
     "WithoutQueue",
     "check_step_name",
     "check_wait_time",

@@ -89,7 +89,7 @@ class Group:
         """
         reports = [(member.shard, member.health) for member in list(self._members)]
         held_up = [health.not_live for _, health in reports]
-        not_live = self._main.stall or (held_up[0] if held_up and all(held_up) else None)
+        not_live = self._main.blocked_reason or (held_up[0] if held_up and all(held_up) else None)
         for shard in self._shards:
             reasons = [health.not_ready for served, health in reports if served == shard]
             if self._is_stopping:  # its workers may not have heard that yet

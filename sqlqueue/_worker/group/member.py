@@ -13,7 +13,7 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.text.wording import duration_text
 from sqlqueue._worker.health import STARTING, Health
 from sqlqueue._worker.outages import NOT_READY_AFTER
-from sqlqueue._worker.policy.shutdown import GRACE
+from sqlqueue._worker.policy.shutdown import STAGE_TIMEOUT
 from sqlqueue._worker.process.child_process import ChildProcess
 from sqlqueue._worker.process.signals import SHOW_STACKS
 from sqlqueue._worker.process.stacks import summarize
@@ -24,7 +24,7 @@ from .messages import Ended, Failed, Heartbeat, Loaded, Log, Logged, LogLine, Sh
 __all__ = ["Member"]
 
 # A stopping worker waits for its last claim, its last outcomes, its event loop, and the threads of its jobs.
-EXIT_SECONDS = 4 * GRACE
+EXIT_SECONDS = 4 * STAGE_TIMEOUT
 
 
 class Member:

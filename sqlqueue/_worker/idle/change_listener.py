@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.fleet.workers import Idle
+from sqlqueue._admin.workers.worker_rows import Idle
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._database import CannotListen, Listener, Subscriber, database_of, first_line, wake_other_workers

@@ -9,7 +9,7 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.fleet.workers import Idle, set_idle
+from sqlqueue._admin.workers.worker_rows import Idle, set_idle
 from sqlqueue._database import DATABASE_ERRORS, first_line
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.logs import log

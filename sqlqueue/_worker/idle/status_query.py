@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._admin.fleet.workers import Idle, count_peers
+from sqlqueue._admin.workers.worker_rows import Idle, count_peers
 from sqlqueue._consumer.repairs import waits_in_use
 from sqlqueue._consumer.search_budget import Budget
 from sqlqueue._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of, now

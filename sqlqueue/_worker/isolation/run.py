@@ -8,7 +8,7 @@ import contextlib
 import math
 import signal
 import time
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import cast
 
 from sqlqueue._execution.runner import Application
@@ -34,18 +34,18 @@ CLEANUP_SECONDS = 0.4  # from the timeout to the kill
 EXIT_SECONDS = 5.0  # for a child whose channel is closed, to close the lifespan and run its exit handlers
 
 
+@dataclass(eq=False)
 class IsolatedRun:
     """
     Gives a job to an idle child, and serves the child until the job has an outcome.
     """
 
-    def __init__(self, app: Application, child: ChildProcess, held: HeldJob, host: Host) -> None:
-        self._app = app
-        self._child = child
-        self._held = held
-        self._host = host
-        self._timeout_at = math.inf
-        self.is_too_large = False
+    _app: Application
+    _child: ChildProcess
+    _held: HeldJob
+    _host: Host
+    _timeout_at: float = math.inf
+    is_too_large: bool = False
 
     def run(self, *, wants_all_progress: bool) -> Outcome:
         run = Run.of(self._held, wants_all_progress=wants_all_progress, expects_deploys=self._host.expects_deploys)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from operator import attrgetter
 
-from sqlqueue._admin.fleet.workers import Idle
+from sqlqueue._admin.workers.worker_rows import Idle
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
 
-from sqlqueue._execution.chunks import into_runs, run_chunk
+from sqlqueue._execution.chunks import into_chunks, run_chunk
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
@@ -102,7 +102,7 @@ class Slots:
         Run these jobs as soon as there is a slot for them.
         """
         start_by = self._clock() + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
-        runs = into_runs(jobs)
+        runs = into_chunks(jobs)
         with self._guard:
             self._busy.extend([None] * len(runs))
             self.given += len(jobs)

@@ -385,7 +385,7 @@ class ClaimPolicy:
 
     def observe_news(self, now: float, news: News) -> None:
         """
-        The worker has heard this while it slept.
+        Note a notification that the worker has received while it slept.
         """
         if news is News.FOR_US or (news is News.FOR_ANY and self._polls.place.size == 1):
             self.observe_wakeup()

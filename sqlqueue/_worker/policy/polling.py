@@ -1,7 +1,7 @@
 """
 When a worker that has emptied its queues looks for jobs again, unless something wakes it.
 
-It has the same reasons in a fleet as alone: an interval has passed, a known job is due, or there is news. But in a
+It has the same reasons in a fleet as alone: an interval has passed, a known job is due, or it was notified. But in a
 fleet it waits for its time slice, so that all workers together poll about as often as one.
 """
 
@@ -101,7 +101,7 @@ class PollPolicy:
 
     def hear(self, now: float, news: News) -> None:
         """
-        Poll for a job that this worker was not named for.
+        Poll after a notification that has not named this worker.
         """
         self.news = max(self.news, news)
         if news is News.FOR_ANY:

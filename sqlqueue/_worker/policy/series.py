@@ -25,8 +25,8 @@ class SeriesPolicy:
     """
     Chooses the length of a series.
 
-    A series should take half of the time for which its jobs may wait. It is no longer than the streak of each of its
-    job names, so jobs that often fail are not leased and returned over and over.
+    A series should take half of the time for which its jobs may wait. It is no longer than the number of consecutive
+    successes of each of its job names, so jobs that often fail are not leased and returned over and over.
     """
 
     def __init__(self) -> None:

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from sqlqueue._model.text.wording import duration_text
 
 __all__ = [
-    "GRACE",
     "SHUTDOWN_POLL_SECONDS",
+    "STAGE_TIMEOUT",
     "Close",
     "HandBack",
     "KeepRunning",
@@ -24,7 +24,7 @@ __all__ = [
     "decide",
 ]
 
-GRACE = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
+STAGE_TIMEOUT = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
 SHUTDOWN_POLL_SECONDS = 0.02  # the end of a job does not wake the supervising thread
 
 
@@ -61,7 +61,7 @@ def check_interval(lease: float) -> float:
 
 
 def decide(now: float, worker: Situation, *, lease: float, timeout: float | None) -> KeepRunning | HandBack | Close:
-    may_get_jobs = worker.is_claiming and now < worker.asked_at + GRACE
+    may_get_jobs = worker.is_claiming and now < worker.asked_at + STAGE_TIMEOUT
     if worker.has_failed or not (may_get_jobs or worker.jobs):
         return Close()
     if worker.aborted_because is not None:

@@ -15,7 +15,7 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.stalled_logs import is_log_stalled
 from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._model.threads import start_thread
-from sqlqueue._worker.policy.shutdown import GRACE
+from sqlqueue._worker.policy.shutdown import STAGE_TIMEOUT
 
 __all__ = ["exiting_in_time"]
 
@@ -23,7 +23,7 @@ __all__ = ["exiting_in_time"]
 @contextlib.contextmanager
 def exiting_in_time() -> Iterator[None]:
     """
-    Wrap the main function of a process in this. Other threads and the log get `GRACE` seconds after it.
+    Wrap the main function of a process in this. Other threads and the log get `STAGE_TIMEOUT` seconds after it.
     """
     code = 1
     try:
@@ -44,7 +44,7 @@ def _lingering() -> list[str]:
 
 
 def _exit_later(code: int) -> None:
-    time.sleep(GRACE)
+    time.sleep(STAGE_TIMEOUT)
     if is_log_stalled():
         os._exit(code)
     if names := _lingering():

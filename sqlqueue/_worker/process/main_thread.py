@@ -41,7 +41,7 @@ class MainThread:
         self._slept_at = math.inf
 
     @property
-    def stall(self) -> str | None:
+    def blocked_reason(self) -> str | None:
         """
         The reason for a failed liveness probe if the thread has not come back to `sleep` for long.
         """

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from sqlqueue._admin.fleet.worker_descriptions import delete_description, describe_worker, store_description
-from sqlqueue._admin.fleet.workers import (
+from sqlqueue._admin.workers.worker_descriptions import delete_description, describe_worker, store_description
+from sqlqueue._admin.workers.worker_rows import (
     deregister_worker,
     has_other_workers,
     register_worker,

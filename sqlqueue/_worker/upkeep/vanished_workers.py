@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._admin.fleet.workers import delete_dead_worker, was_running_jobs
+from sqlqueue._admin.workers.worker_rows import delete_dead_worker, was_running_jobs
 from sqlqueue._consumer.held_leases import find_held_job, has_leases, holds_job
 from sqlqueue._consumer.lanes import Lane, find_lanes
 from sqlqueue._database import DATABASE_ERRORS, database_of, first_line, is_temporary
@@ -152,7 +152,7 @@ class VanishedWorkers:
 
     def _keeps_a_job(self, suspect: _Suspect) -> bool:
         """
-        Whether the suspect holds a job that this worker cannot take.
+        Whether the overdue worker holds a job that this worker cannot take.
         """
         can_take = self._work.can_take
         if suspect.job is not None:
@@ -173,7 +173,7 @@ class VanishedWorkers:
 
     def _is_of_other_shards(self, suspect: _Suspect) -> bool:
         """
-        Whether the suspect had no job on this shard. Its sessions here may then be those of a job on another.
+        Whether the overdue worker had no job on this shard. Its sessions here may then be those of a job on another.
         """
         database = self._database
         if database.shard is None:
@@ -188,7 +188,7 @@ class VanishedWorkers:
         The silent sessions that hold somebody up. All of them, if work stays held up by a lock of unknown origin.
 
         Args:
-            ids: those of all the suspect's sessions.
+            ids: those of all the overdue worker's sessions.
         """
         waits = self._database.read(partial(lock_waits, sessions=ids))
         if blockers := [session for session in silent if session.id in waits.blockers]:

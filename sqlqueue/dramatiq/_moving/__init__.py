@@ -38,7 +38,8 @@ def open_broker(application: Application, url: str) -> AbstractContextManager[Ot
 
 def _is_complete(url: str) -> bool:
     """
-    The clients would default to localhost, or take a part of an unescaped password for the host and show it.
+    Check a broker's URL. The clients would default to localhost, or take a part of an unescaped password for the host
+    and show it.
     """
     try:
         parts = urlsplit(url)

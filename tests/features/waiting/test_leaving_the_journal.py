@@ -121,8 +121,8 @@ def test_a_worker_restores_the_forwarded_rows_that_an_earlier_release_has_copied
         connection.execute(sa.delete(tables.jobs).where(tables.jobs.c.id == running.id))
         connection.execute(sa.update(tables.turns).values(job_id=journal.FORWARDED))
         connection.execute(sa.update(tables.keys).where(~tables.keys.c.key.contains("/wait/")).values(job_id=journal.FORWARDED))
-        fence = {"name": f"stopping:{-journal.FORWARDED}:journal", "value": "900", "created_at": running.lease_until}
-        connection.execute(sa.insert(tables.controls).values(fence))
+        barrier = {"name": f"stopping:{-journal.FORWARDED}:journal", "value": "900", "created_at": running.lease_until}
+        connection.execute(sa.insert(tables.controls).values(barrier))
     with SteppedWorker(queue) as worker:
         worker.advance(3.5)
     assert (ran, forwarded(observer, queue)) == ([1, 2], [])

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from sqlqueue.relay import Message, Receipts
-from tests.support.internals import send_narrowing
+from tests.support.internals import send_bisecting
 from tests.support.simulation import starts
 from tests.support.simulation.history import MISSPELT, TOPIC_WAIT
 
@@ -36,7 +36,7 @@ class Broker:
             world.scheduler.sleep(runs[0].job.next_act.seconds)
             if world.history.is_in("outage", world.scheduler.now):
                 raise ConnectionError
-            send_narrowing(messages, receipts, lambda part: self._attempt(part, receipts))
+            send_bisecting(messages, receipts, lambda part: self._attempt(part, receipts))
         finally:
             answers = {"confirmed": receipts.confirmed, "fail": receipts.refused, "unknown topic": receipts.postponed}
             starts.end(world, runs, *(next((name for name in answers if one in answers[name]), "unanswered") for one in messages))

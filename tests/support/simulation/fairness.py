@@ -41,7 +41,9 @@ def _check(world: World, worker: Worker, job: Job, kind: str, contest_of, party_
             since = max(*served, min(max(one.changed_at, one.row.available_at) for one in jobs), history.open_since(jobs[0].queue))
             passed = sum(at > since and contest_of(one) == contest_of(job) for at, one in worker.starts)
             is_starved = passed > MAX_PASSED and since < now - TWO_SECONDS
-            assert not is_starved, f"C13 the {kind} {party} has not been served since {since:.3f}, while {worker} started {passed} other jobs"
+            assert not is_starved, (
+                f"C13 the {kind} {party} has not been served since {since:.3f}, while {worker} started {passed} other jobs"
+            )
 
 
 def _was_cleared(job: Job) -> bool:

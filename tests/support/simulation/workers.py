@@ -237,7 +237,7 @@ class Worker(Process):
 
     def _close(self, claiming: Thread, settling: Thread) -> None:
         services, scheduler = self._services, self._scheduler
-        until = scheduler.now + shutdown.GRACE
+        until = scheduler.now + shutdown.STAGE_TIMEOUT
 
         def join(thread: Thread, until: float) -> None:
             scheduler.wait(lambda: thread.dead, until)

@@ -22,11 +22,7 @@ from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import fence, outside_grace
 from sqlqueue._features.waiting.journal import lease_runs
 
-__all__ = [
-    "has_lease_ended",
-    "has_live_lease",
-    "read_slots",
-]
+__all__ = ["has_lease_ended", "has_live_lease", "read_slots"]
 
 MAX_LISTED_SLOTS = 64
 

@@ -16,17 +16,11 @@ import sqlalchemy as sa
 from sqlqueue._database import MAX_IDS_PER_STATEMENT
 from sqlqueue._database.schema import FAR, Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
-from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate
+from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate, LockRows, RivalQueries
 from sqlqueue._features.waiting.holds import current_holds
 from sqlqueue._features.waiting.journal import FORWARDED, IDLE_SECONDS, OWNER, Entry, Journal
 from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
-from sqlqueue._features.waiting.waiters import (
-    rank_of,
-    read_waiters,
-    rival_queries,
-    waiter_key,
-    waiters_round_robin,
-)
+from sqlqueue._features.waiting.waiters import rank_of, read_waiters, rival_queries, waiter_key, waiters_round_robin
 from sqlqueue._features.waiting.waiting_lists import HAS_WAITING, WaitingLists
 from sqlqueue._model.deliveries.backoff import MAX_DELAY
 from sqlqueue._model.deliveries.delivery import Delivery, Limit
@@ -278,11 +272,11 @@ class Limits(Gate):
         return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(*is_lock)
 
     @staticmethod
-    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+    def lock_rows(tables: Tables, keys: Collection[str]) -> LockRows:
         return tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
 
     @staticmethod
-    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> RivalQueries:
         return rival_queries(connection, tables, member.limits[0], member.queue, member.priority)
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:

@@ -44,7 +44,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
 
-from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
+from .next_in_line import from_floor, in_line, lock_backlog, read_line, read_lines
 
 __all__ = ["Turns", "note_moved"]
 
@@ -74,7 +74,7 @@ class _Turn:
 
     def update(self, state: sa.Row[Any], *, is_wanted: bool) -> None:
         """
-        Pass the turn on if its holder is out of the line.
+        Pass the turn on if its holder is gone or delayed.
         """
         if state.holder_is_parked is not None:
             self.needs_wakeup = bool(state.holder_is_parked)
@@ -214,7 +214,7 @@ class Turns(Gate):
     @cached_property
     def _claimed_lines(self) -> dict[str, Sequence[sa.Row[Any]]]:
         """
-        The lines of the keys that have no parked jobs.
+        The next jobs of the keys that have no parked jobs.
 
         There, only jobs that are claimed anyway may follow. One statement shows that no others lie between them.
         """
@@ -336,7 +336,7 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
 
 def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[int]:
     """
-    1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is out of the line.
+    1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is gone or delayed.
     """
     jobs = tables.jobs.c
     turns = source.c

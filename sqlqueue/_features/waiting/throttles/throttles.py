@@ -5,14 +5,13 @@ Parks the jobs that a rate limit or a circuit breaker has refused, and wakes tho
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence, Set
-from typing import Any
 
 import sqlalchemy as sa
 
 from sqlqueue._database import delete_by_keys
 from sqlqueue._database.schema import EARLIEST, Query, Tables
 from sqlqueue._driver.states import Reservation
-from sqlqueue._features.waiting.gate import Blocker, Gate
+from sqlqueue._features.waiting.gate import Blocker, Gate, LockRows
 from sqlqueue._features.waiting.journal import IDLE_SECONDS, Journal
 from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.waiting_lists import WaitingLists
@@ -162,7 +161,7 @@ class Throttles(Gate):
         return all_infos(tables)
 
     @staticmethod
-    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+    def lock_rows(tables: Tables, keys: Collection[str]) -> LockRows:
         return tables.keys, WaitingLists.lock_rows([list_of(key) for key in keys])
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:

@@ -23,16 +23,7 @@ from sqlqueue._model.key_kinds import key_of_list, list_of
 from .throttle_rows import ListInfo, digest_of, read_next_free
 from .timers import ServedQueues, Timer, TimerSet
 from .wake_order import WakeOrder
-from .wake_policy import (
-    MAX_WOKEN,
-    PERMIT_TIMEOUT,
-    STANDBY_DELAY,
-    LastTick,
-    TickPlan,
-    WokenState,
-    plan_tick,
-    seconds_to_wait,
-)
+from .wake_policy import MAX_WOKEN, PERMIT_TIMEOUT, STANDBY_DELAY, LastTick, TickPlan, Woken, plan_tick, seconds_to_wait
 
 __all__ = ["Decision", "Tick", "outdated_throttles", "read_woken"]
 
@@ -114,7 +105,7 @@ class Tick:
         return self._follow_policy(info, own, head, next_free, _state_of(last, head))
 
     def _follow_policy(
-        self, info: ListInfo, timer: Timer, head: sa.Row[Any], next_free: datetime, woken: WokenState
+        self, info: ListInfo, timer: Timer, head: sa.Row[Any], next_free: datetime, woken: Woken
     ) -> Decision:
         """
         Carry out what `wake_policy.py` says, for a list whose waiters this worker wakes.
@@ -206,17 +197,13 @@ def _stand_by(timer: Timer, info: ListInfo, next_free: datetime, moment: datetim
     )
 
 
-def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> WokenState:
+def _state_of(woken: sa.Row[Any] | None, head: sa.Row[Any]) -> Woken:
     if woken is None:
-        return WokenState.ENDED
+        return Woken.ENDED
     if woken.is_due:  # a more urgent job, or one of another queue, may get a slot although that one does not
-        return (
-            WokenState.UNCLAIMED
-            if woken.priority >= head.priority and woken.queue == head.queue
-            else WokenState.UNDER_WAY
-        )
+        return Woken.UNCLAIMED if woken.priority >= head.priority and woken.queue == head.queue else Woken.UNDER_WAY
     is_back = woken.is_parked and key_of_list(woken.holder) is not None
-    return WokenState.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else WokenState.ENDED
+    return Woken.UNDER_WAY if woken.has_lease or (woken.is_parked and not is_back) else Woken.ENDED
 
 
 @built_once

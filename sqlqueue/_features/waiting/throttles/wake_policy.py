@@ -27,7 +27,7 @@ __all__ = [
     "LastTick",
     "TickPlan",
     "Timing",
-    "WokenState",
+    "Woken",
     "is_near",
     "plan_tick",
     "seconds_to_wait",
@@ -45,7 +45,7 @@ GROWTH = 4  # each tick wakes so many times more jobs while no permit is taken
 MAX_WOKEN = 500  # in one tick, for one throttle
 
 
-class WokenState(Enum):
+class Woken(Enum):
     """
     What has become of the last job that was woken.
     """
@@ -130,14 +130,7 @@ def is_near(throttle: Throttle, wait: float, timing: Timing) -> bool:
 
 
 def plan_tick(
-    info: ListInfo,
-    next_free: datetime,
-    moment: datetime,
-    woken: WokenState,
-    *,
-    last: LastTick,
-    now: float,
-    timing: Timing,
+    info: ListInfo, next_free: datetime, moment: datetime, woken: Woken, *, last: LastTick, now: float, timing: Timing
 ) -> TickPlan:
     """
     Decide for how many permits a tick wakes jobs, and when the next tick comes.
@@ -153,7 +146,7 @@ def plan_tick(
     if not is_due and not info.is_outdated:
         return TickPlan(permits=0, again_in=wait if throttle.is_breaker else wait - timing.lead)
     since = now - last.at
-    if woken is WokenState.UNCLAIMED and not info.has_several_queues:  # no slot is free, for any of the waiters
+    if woken is Woken.UNCLAIMED and not info.has_several_queues:  # no slot is free, for any of the waiters
         return TickPlan(
             permits=0, again_in=min(max(since / GROWTH, MIN_PAUSE), PERMIT_TIMEOUT), is_stuck=since > STUCK_AFTER
         )
@@ -162,13 +155,13 @@ def plan_tick(
 
     plan = TickPlan(1, PERMIT_TIMEOUT)
     if is_due:
-        are_on_their_way = woken is not WokenState.ENDED and since < timing.horizon
+        are_on_their_way = woken is not Woken.ENDED and since < timing.horizon
         start = max(next_free, last.expected) if are_on_their_way and last.expected else next_free
         plan = _for_next_permits(throttle, max(start, moment), moment, timing)
     if next_free != last.next_free:
         return plan
     # No permit has been taken since the last tick.
-    if woken is not WokenState.ENDED and since < PERMIT_TIMEOUT:
+    if woken is not Woken.ENDED and since < PERMIT_TIMEOUT:
         return TickPlan(permits=0, again_in=MIN_PAUSE)
     return TickPlan(min(max(plan.permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
 

@@ -38,7 +38,7 @@ def statements_a_second(worker, seconds=60):
 
 def take_no_jobs(worker, monkeypatch):
     """As if its slots always went to other jobs."""
-    monkeypatch.setattr(worker.services.consumer.finder, "held_queues", lambda: {"bulk"})
+    monkeypatch.setattr(worker.services.consumer.finder, "backed_off_queues", lambda: {"bulk"})
 
 
 def poll_as_with_many_stuck_lists(monkeypatch):

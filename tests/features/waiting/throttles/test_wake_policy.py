@@ -19,7 +19,7 @@ def at(seconds):
 def plan(next_free, *, now=0.0, woken="ENDED", last=None, tick=0.0):
     last = last or wake_policy.LastTick()
     return wake_policy.plan_tick(
-        INFO, at(next_free), at(now), wake_policy.WokenState[woken], last=last, now=now, timing=wake_policy.Timing(tick)
+        INFO, at(next_free), at(now), wake_policy.Woken[woken], last=last, now=now, timing=wake_policy.Timing(tick)
     )
 
 

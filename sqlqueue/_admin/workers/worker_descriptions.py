@@ -23,7 +23,7 @@ from sqlqueue._model.health_thresholds import DEAD_AFTER, HEALTHY_FOR
 from sqlqueue._model.jobs.registry import Registry
 
 from .local_processes import has_ended, own_identity
-from .workers import WorkerInfo, list_workers
+from .worker_rows import WorkerInfo, list_workers
 
 __all__ = ["HealthyWorker", "delete_description", "describe_worker", "healthy_workers", "store_description"]
 

@@ -48,7 +48,7 @@ def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, c
 
 def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[sa.Row[Any]]]:
     """
-    The first jobs of many keys, up to `last_id`. A line may be cut short, but has no gaps.
+    The first jobs of many keys, up to `last_id`. A key's list may be cut short, but has no gaps.
     """
     lines: dict[str, list[sa.Row[Any]]] = {}
     for group in in_groups(sorted(keys)):

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypedDict
 
-__all__ = ["ProcessIdentity", "has_ended", "own_identity"]
+__all__ = ["has_ended", "own_identity"]
 
 # Positions in /proc/PID/stat, after the name of the command.
 STATE = 0
