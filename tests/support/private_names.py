@@ -8,7 +8,7 @@ import ast
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[2] / "sqlqueue"
-DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_value_", "_xoptions"}  # by Python, in spite of the underscore
+DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_replace", "_value_", "_xoptions"}  # by Python, in spite of the underscore
 
 
 def modules() -> dict[Path, ast.Module]:
