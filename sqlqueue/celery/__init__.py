@@ -19,7 +19,7 @@ from sqlqueue.errors import NotConfigured, OptionError, RegistrationError
 
 from ._applications import Applications
 from ._bootstep import bootstep_for
-from ._broker_or_database import Destinations
+from ._broker_or_database import BrokerOrDatabase
 from ._control import Control, TwoSidedControl
 from ._events import drop_events
 from ._sending import Producer
@@ -77,7 +77,7 @@ def attach(
     library = applications.add(app, schedules, default_shard, moved)
     library.first_priority = first_priority
     producer = Producer(library, first_priority)
-    sides = Destinations(app, queue, producer, moved)
+    sides = BrokerOrDatabase(app, queue, producer, moved)
     app.producer_or_acquire = sides.acquire
     app.control_cls = partial(Control if moved is None else TwoSidedControl, library.bridge.queue)
     if moved is None:

@@ -24,7 +24,7 @@ from ._send_guard import send_guarded
 from ._sending import Producer
 from ._transport import connection, is_database, label_of
 
-__all__ = ["Destinations"]
+__all__ = ["BrokerOrDatabase"]
 
 NOT_JOINED = (
     "the send of %s has not joined the transaction, because it goes to a broker: "
@@ -33,7 +33,7 @@ NOT_JOINED = (
 IGNORED_OPTIONS = "the send of %s goes to a broker, where options such as unique= and ordered_by= have no effect"
 
 
-class Destinations:
+class BrokerOrDatabase:
     """
     Replaces the methods by which an application gets its producers and connections.
 

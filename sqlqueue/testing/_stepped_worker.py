@@ -57,9 +57,8 @@ class SteppedWorker:
         settings = settings_of(Worker(queue, queues, lease=lease, concurrency=1, async_concurrency=1, max_jobs=1))
         make_host = partial(KitHost, queue)
         self.services = Services(settings, parts, Environment(), make_host=make_host, restart=lambda: None)
-        self.services.consumer.finder.backed_off_queues = (
-            set  # or a relay's pause of a few milliseconds would end the drain
-        )
+        # Otherwise a relay's pause of a few milliseconds would end the drain.
+        self.services.consumer.finder.backed_off_queues = set
         self.host = cast(KitHost, self.services.host)
         self.host.test_connection = database.joined
 

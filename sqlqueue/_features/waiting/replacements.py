@@ -87,7 +87,7 @@ class Replacements(Gate):
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The replaced jobs that have ended, although their replacements are still parked.
+        The replaced jobs that block nothing any more, although their replacements are still parked.
         """
         rows = self._connection.scalars(self.in_use(self._tables)).all()
         keys = {key for row in rows if (key := replaced_job_in(split_suffix(row)[0]))}

@@ -74,7 +74,7 @@ class _Turn:
 
     def update(self, state: sa.Row[Any], *, is_wanted: bool) -> None:
         """
-        Pass the turn on if its holder is gone or delayed.
+        Pass the turn on if the job that has it is no longer in line.
         """
         if state.holder_is_parked is not None:
             self.needs_wakeup = bool(state.holder_is_parked)
@@ -336,7 +336,7 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
 
 def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[int]:
     """
-    1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is gone or delayed.
+    1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is no longer in line.
     """
     jobs = tables.jobs.c
     turns = source.c
