@@ -4,8 +4,8 @@ The token bucket of a rate limit, which gives permits to jobs that are about to 
 It is the generic cell rate algorithm, whose only state is the theoretical arrival time, here `next_free`: the time of
 the next permit if all had come one by one. A permit may be taken `burst - 1` intervals before that.
 
-A permit may be reserved a moment ahead. While jobs wait, only those that are first among them may do that. Any other
-job gets a permit only if that would go unused.
+A starting job may reserve a permit a moment ahead. If others are parked, only a job that was woken or that outranks
+them may reserve one. Any other job only gets a permit that would otherwise go unused.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ __all__ = ["AHEAD_OF_WAITERS", "Permit", "first_permit", "take_permits"]
 
 # How long before its moment a job may reserve a permit.
 AHEAD = timedelta(milliseconds=100)  # if no job waits
-AHEAD_OF_WAITERS = timedelta(milliseconds=200)  # if it is first. Jobs are woken later, but one may have overtaken it
-AHEAD_OF_OTHERS = timedelta(milliseconds=20)  # if others are first, at rates that lose permits unless they are reserved
-HEAD_START = timedelta(milliseconds=60)  # see `_Bucket.keep_permit`
+AHEAD_OF_WAITERS = timedelta(milliseconds=200)  # if it was woken, or outranks the waiters. It exceeds a tick's horizon
+AHEAD_OF_OTHERS = timedelta(milliseconds=20)  # if it is behind waiters, at rates so fast that permits would be lost
+HEAD_START = timedelta(milliseconds=60)  # for which `_Bucket.keep_permit` lets other jobs wait beyond its permit
 
 
 @dataclass(frozen=True, slots=True)
 class Permit:
     """
-    The answer to a job that wants to start.
+    The answer to a job's request: a permit, or a refusal.
     """
 
     at: datetime
@@ -60,7 +60,7 @@ class _Refusal(NamedTuple):
 
 def first_permit(throttle: Throttle, next_free: datetime, moment: datetime) -> datetime:
     """
-    The time of the next permit, which is not before `moment`.
+    The time of a rate's next permit, which is not before `moment`.
     """
     return max(moment, max(next_free, moment) - (throttle.burst - 1) * throttle.interval)
 
@@ -134,12 +134,12 @@ class _Bucket:
 
     def keep_permit(self, job: Delivery, until: datetime) -> None:
         """
-        Keep the next permit for a job that needs one of another rate as well, and is going to be woken for that.
+        Keep the next permit for a job that another rate has refused, and will wake at `until`.
 
         Otherwise the jobs that need only one of the two would take each permit as soon as it comes.
 
-        A job that was woken for its queue or its fair key may not be first, and could then not reserve that permit. If
-        both rates kept permits for it, they would refuse it alternately, and let no job start.
+        Only a job that outranks all waiters gets that favour. Another could not reserve the kept permit, so both rates
+        would keep permits for it and refuse it alternately, and no job would start.
         """
         if self._is_first(job):
             burst = (self.throttle.burst - 1) * self.throttle.interval
@@ -147,7 +147,7 @@ class _Bucket:
 
     def _is_first(self, job: Delivery) -> bool:
         """
-        Whether the job comes before all waiters, by priority and id. Without any, it must have waited for a throttle.
+        Whether the job outranks all waiters. If there are none, True only if it has already waited for some throttle.
         """
         if self._state.info is None:
             return key_of_list(job.woken_for) is not None
@@ -166,7 +166,7 @@ class _Bucket:
         if self.next_free == self._stored:
             return
         state = self._state
-        # Earlier releases count their waiting jobs here. With a count of 0 those try again at the next permit.
+        # Older workers keep a count of waiters in this row. Writing 0 makes their jobs retry at the next permit.
         if watch is not None and watch.forwards(state.key, self._entry):
             self._journal.put(state.key, None, "0", self.next_free)
             if self._entry is None or self.next_free > state.expires_at or self.next_free < self._stored:

@@ -6,8 +6,8 @@ The rows of a throttle in the table of keys, apart from the waiting list.
 - Its `ListInfo` exists while jobs wait. It has the throttle's settings, for workers that have run none of these jobs.
 
 Under an old snapshot a busy row is continued in the journal. The state of a rate then has a time that is never earlier
-than the true one, and is rewritten once a minute. Release 0.3 uses that time, and clears the journal's marker in
-`owner` when it writes.
+than the true one, and is rewritten once a minute. A worker of 0.3 that still runs uses that time, and clears the
+journal's marker in `owner` when it writes.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ __all__ = [
 ]
 
 THROTTLE = "throttle"
-BREAKER_OPEN = "closed"  # the stored spelling
+BREAKER_OPEN = "closed"  # released versions store this word, although the breaker is open
 """In the column `owner` of a breaker's state: jobs pause until the row expires."""
 MARGIN = timedelta(minutes=1)  # how much later than the journal's time the row's time may be
-TRIES = 5
-# The index finds all `ListInfo` rows, because no other key expires between these times. A limit's expires after FAR.
+TRIES = 5  # to lock a state that a sweep deletes at the same time
+# The index finds all `ListInfo` rows, as no other key expires between these times. Slots and locks expire later.
 INFO_EXPIRY = datetime(9400, 1, 1, tzinfo=UTC)
 EARLIEST_INFO_EXPIRY = datetime(5000, 1, 1, tzinfo=UTC)  # a test's clock moves all times back
 SEVERAL = "*"
@@ -70,15 +70,15 @@ def state_key(throttle: Throttle, worker: str | None) -> str:
     return shared_key(KeyKind.RATE, "", f"{name}@{worker}")
 
 
-def lock_state(connection: sa.Connection, tables: Tables, key: str, info: str = "") -> sa.Row[Any]:
+def lock_state(connection: sa.Connection, tables: Tables, key: str, list_key: str = "") -> sa.Row[Any]:
     """
     Lock the state of a throttle. A missing row is inserted as just expired.
 
     Returns `key`, `expires_at`, the count as `number`, `owner`, the clock as `moment`, and as `info` the text of the
-    row with that key, which is not locked.
+    `ListInfo` row with the key `list_key`, which is not locked.
     """
     for _ in range(TRIES):
-        row = connection.execute(_locking_state(tables), {"named": key, "info": info}).one_or_none()
+        row = connection.execute(_locking_state(tables), {"named": key, "info": list_key}).one_or_none()
         if row is not None:
             return row
         database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": now()})
@@ -201,7 +201,7 @@ def read_infos(
 
 def infos_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, ListInfo], datetime]:
     """
-    `read_infos` for rows of `all_infos`.
+    Parse the rows of `all_infos`. Returns each throttle's `ListInfo`, and the database's time.
     """
     by_key = {throttle_of_info(row.key): row for row in rows}
     journal.read(key for key, row in by_key.items() if row.job_id == FORWARDED)
@@ -225,7 +225,7 @@ def update_info(connection: sa.Connection, tables: Tables, throttle: Throttle, t
         return False
     keys = tables.keys.c
     updated = replace(seen, throttle=throttle, is_outdated=False)
-    unchanged = keys.key == info_key(throttle.key), keys.owner == text  # else the next job writes them
+    unchanged = keys.key == info_key(throttle.key), keys.owner == text  # else the next request stores the settings
     connection.execute(sa.update(tables.keys).where(*unchanged).values(owner=updated.to_text()))
     return seen.is_outdated
 

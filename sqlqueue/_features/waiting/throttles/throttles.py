@@ -68,7 +68,7 @@ class Throttles(Gate):
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         keys = left - self._keys
         self._keys |= keys
-        self._lists.lock({list_of(key) for key in keys}, exist=len(keys) == 1)  # with one key the order cannot matter
+        self._lists.lock({list_of(key) for key in keys}, exist=len(keys) == 1)  # one row needs no lock order
         infos, moment = read_infos(self._connection, self._tables, keys, self._journal, lock=True)
         self._moment = max(self._moment, moment)
         self._stored |= infos
@@ -93,14 +93,14 @@ class Throttles(Gate):
 
     def tick(self, free_slots: int) -> None:
         """
-        Make the transaction a tick for all its keys. See `Tick` for `free_slots`.
+        Let the transaction wake the waiters of all its throttles. `free_slots` caps that for per-worker rates.
         """
         self._is_tick = True
         self._free_slots = free_slots
 
     def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         """
-        The waiters for the next permits, if this is a tick.
+        The waiters to wake for the next permits, if this transaction is a tick or a repair.
         """
         timer_set = self._timer_set
         if timer_set is None or not (is_repair or self._is_tick):

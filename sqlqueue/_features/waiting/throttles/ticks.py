@@ -113,7 +113,7 @@ class Tick:
         is_per_worker = info.throttle.is_per_worker
         now = self._timer_set.clock()
         plan = plan_tick(info, next_free, self._moment, woken, last=timer.last, now=now, timing=self._timer_set.timing)
-        if plan.is_stuck and not is_per_worker:  # the repair does not know what each worker has woken
+        if plan.is_stuck and not is_per_worker:  # the repair can watch only the woken jobs of shared throttles
             stuck = timer._replace(delay=self._stuck_interval, is_stuck=True)
             return Decision(info, stuck if info.queue in self._served else None)
         if not plan.permits:
@@ -172,7 +172,7 @@ def outdated_throttles(
     timer_set: TimerSet, infos: Mapping[str, ListInfo], next_free: Mapping[str, datetime], moment: datetime
 ) -> set[Throttle]:
     """
-    The shared throttles of this worker's queues whose long wait does not match its code.
+    The shared throttles of this worker's queues that have a long wait, and other settings than its code declares.
     """
     served = ServedQueues(timer_set.view)
     ours = {key: info for key, info in infos.items() if info.has_several_queues or info.queue in served}
@@ -185,7 +185,7 @@ def _stand_by(timer: Timer, info: ListInfo, next_free: datetime, moment: datetim
     """
     The next standby timer, or None to take over. The other worker is preferred, because it has the round-robin state.
 
-    That worker is gone if a permit is overdue, or if new jobs keep taking the permits.
+    That worker is gone if a permit is overdue, or if new jobs keep taking the permits while no waiter is woken.
     """
     wait = seconds_to_wait(info.throttle, next_free, moment)
     has_missed = timer.woken == info.woken and timer.last.next_free not in (None, next_free)

@@ -51,13 +51,13 @@ class WorkerView(NamedTuple):
     """
 
     worker: str | None
-    """None in the testing kit, where only the repair wakes jobs."""
+    """The worker's name. None in the testing kit, where only the repair wakes jobs."""
     queues: QueueOrder
     paused: Callable[[], Set[str]]
     declared: Callable[[], Iterable[Throttle]]
-    """The throttles in its code. One with a key function has only its kind as its key."""
-    wake: Callable[[], object]
-    """Tells the claimer that `next_at` has changed."""
+    """The throttles in its code. If a function computes a throttle's key, the key here is only its kind."""
+    notify: Callable[[], object]
+    """Tells the claimer that `TimerSet.next_at` has changed."""
 
 
 class ServedQueues:
@@ -88,8 +88,8 @@ class TimerSet:
         """When to call `fire`."""
         self.for_claim: set[str] = set()
         """
-        The keys of the per-worker rates whose timers have fired. Its next claim wakes their waiters in its transaction,
-        so that no worker without a permit takes them.
+        The keys of the per-worker rates whose timers have fired. The worker's next claim wakes their waiters in its
+        transaction, so that no worker without a permit takes them.
         """
         self._lock = threading.Lock()
         self._timers: dict[str, tuple[float, Timer]] = {}
@@ -112,7 +112,7 @@ class TimerSet:
 
     def stuck_interval(self) -> float:
         """
-        The polling interval while a woken job stays unclaimed. All such lists together cost no more than one.
+        The polling interval while a woken job stays unclaimed. It grows with the number of such stuck lists.
         """
         with self._lock:
             return PERMIT_TIMEOUT * max(sum(timer.is_stuck for _, timer in self._timers.values()), 1)
@@ -134,7 +134,7 @@ class TimerSet:
 
     def update(self, timers: Iterable[Timer], ended: Iterable[Timer], *, began: float | None = None) -> None:
         """
-        Apply what a committed transaction has decided.
+        Set the new timers of a committed transaction, and remove those that it has ended.
 
         Args:
             began: when it began, if it was a timer's tick.
@@ -160,7 +160,7 @@ class TimerSet:
                     self._schedule(known._replace(is_stuck=False), now + timer.delay)
             self.next_at = self._times[0][0] if self._times else math.inf
         if self.next_at < before:
-            self.view.wake()
+            self.view.notify()
 
     def _schedule(self, timer: Timer, at: float) -> None:
         self._timers[timer.throttle.key] = at, timer

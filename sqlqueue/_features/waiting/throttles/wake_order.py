@@ -89,16 +89,16 @@ class WakeOrder:
         """
         connection = self._connection
         names, weights = self._order
-        rivals = names if weights else names[: names.index(first[0].queue)]
-        queues = [queue for queue in rivals if queue not in self._paused]
+        preferable = names if weights else names[: names.index(first[0].queue)]
+        queues = [queue for queue in preferable if queue not in self._paused]
         lanes = database_of(connection.dialect).find_lanes(connection, self._tables, queues) if queues else []
         ranked = [(queues.index(queue), -priority) for queue, priority, *_ in lanes if isinstance(priority, int)]
         found: dict[str, Sequence[sa.Row[Any]]] = {}
-        for rank, negated in sorted(ranked):
-            if queues[rank] not in found:
-                values = {"queue": queues[rank], "priority": -negated, "list": name, "count": len(first)}
+        for position, negated in sorted(ranked):
+            if queues[position] not in found:
+                values = {"queue": queues[position], "priority": -negated, "list": name, "count": len(first)}
                 if rows := connection.execute(_in_lane(self._tables), values).all():
-                    found[queues[rank]] = rows
+                    found[queues[position]] = rows
         if weights:  # the head of the list may stand behind more parked jobs than were read
             found.setdefault(first[0].queue, first)
         return found

@@ -5,7 +5,8 @@ Waiters are woken shortly before their permits, so the choice among them is made
 permits themselves when they start. Some never do: middleware may skip them, their queue may be paused, or a deploy may
 have removed the limit. While permits go unused, each tick wakes more waiters than the last.
 
-But if a woken job stays unclaimed, the next one of its queue would too. Then the list is stuck, and no more are woken.
+But if a woken job stays unclaimed, the next one of its queue would too. So a list of one queue is then stuck: no more
+of its waiters are woken.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ __all__ = [
 ]
 
 # In seconds.
-LEAD = 0.05  # jobs are woken at least so long before their first permit
-MIN_PAUSE = 0.05  # between two ticks
-MAX_TICK = 0.1  # for a slower tick jobs would be woken too early to reserve their permits
+MIN_ADVANCE = 0.05  # jobs are woken at least so long before their first permit
+MIN_GAP = 0.05  # between two ticks
+MAX_TICK = 0.1  # caps a tick's measured duration, or jobs would be woken too early to reserve their permits
 PERMIT_TIMEOUT = 0.5  # a woken job has so long to take its permit
 STUCK_AFTER = 2.0  # about as long as the repair takes to notice that a list moves again
 STANDBY_DELAY = 0.25  # after which a worker that has parked a job checks that another worker wakes the waiters
@@ -52,8 +53,8 @@ class Woken(Enum):
 
     UNCLAIMED = auto()
     UNDER_WAY = auto()
-    """It is leased, or parked for something else."""
-    ENDED = auto()
+    """It is leased, parked for something else, or due but no reason to hold back the next waiter."""
+    ENDED = auto()  # or it was refused again
 
 
 class LastTick(NamedTuple):
@@ -79,25 +80,25 @@ class Timing(NamedTuple):
     """The seconds that its ticks take."""
 
     @property
-    def lead(self) -> float:
+    def advance(self) -> float:
         """
         A tick begins so long before the first of its permits.
         """
-        return max(LEAD, 2 * min(self.tick, MAX_TICK))
+        return max(MIN_ADVANCE, 2 * min(self.tick, MAX_TICK))
 
     @property
-    def pause(self) -> float:
+    def gap(self) -> float:
         """
-        The least time from one tick to the next, which includes a claim.
+        The expected time from one tick to the next, which includes a claim.
         """
-        return max(MIN_PAUSE, 1.5 * min(self.tick, MAX_TICK))
+        return max(MIN_GAP, 1.5 * min(self.tick, MAX_TICK))
 
     @property
     def horizon(self) -> float:
         """
         A tick wakes jobs for the permits within this time.
         """
-        return self.lead + self.pause
+        return self.advance + self.gap
 
     def after(self, seconds: float) -> Timing:
         """
@@ -144,16 +145,16 @@ def plan_tick(
     wait = seconds_to_wait(throttle, next_free, moment)
     is_due = is_near(throttle, wait, timing)
     if not is_due and not info.is_outdated:
-        return TickPlan(permits=0, again_in=wait if throttle.is_breaker else wait - timing.lead)
+        return TickPlan(permits=0, again_in=wait if throttle.is_breaker else wait - timing.advance)
     since = now - last.at
     if woken is Woken.UNCLAIMED and not info.has_several_queues:  # no slot is free, for any of the waiters
         return TickPlan(
-            permits=0, again_in=min(max(since / GROWTH, MIN_PAUSE), PERMIT_TIMEOUT), is_stuck=since > STUCK_AFTER
+            permits=0, again_in=min(max(since / GROWTH, MIN_GAP), PERMIT_TIMEOUT), is_stuck=since > STUCK_AFTER
         )
     if throttle.is_breaker and is_due:
-        return TickPlan(MAX_WOKEN, MIN_PAUSE)
+        return TickPlan(MAX_WOKEN, MIN_GAP)
 
-    plan = TickPlan(1, PERMIT_TIMEOUT)
+    plan = TickPlan(1, PERMIT_TIMEOUT)  # for outdated settings: one early request corrects them
     if is_due:
         are_on_their_way = woken is not Woken.ENDED and since < timing.horizon
         start = max(next_free, last.expected) if are_on_their_way and last.expected else next_free
@@ -162,8 +163,8 @@ def plan_tick(
         return plan
     # No permit has been taken since the last tick.
     if woken is not Woken.ENDED and since < PERMIT_TIMEOUT:
-        return TickPlan(permits=0, again_in=MIN_PAUSE)
-    return TickPlan(min(max(plan.permits, GROWTH * last.permits), MAX_WOKEN), MIN_PAUSE)
+        return TickPlan(permits=0, again_in=MIN_GAP)
+    return TickPlan(min(max(plan.permits, GROWTH * last.permits), MAX_WOKEN), MIN_GAP)
 
 
 def _for_next_permits(throttle: Throttle, next_free: datetime, moment: datetime, timing: Timing) -> TickPlan:
@@ -173,4 +174,4 @@ def _for_next_permits(throttle: Throttle, next_free: datetime, moment: datetime,
     # At a slow rate, check soon that the permit was taken, instead of waiting for the next permit.
     is_slow = throttle.interval.total_seconds() > timing.horizon
     following = 0.0 if is_slow else seconds_to_wait(throttle, expected, moment)
-    return TickPlan(permits, max(following - timing.lead, MIN_PAUSE), expected)
+    return TickPlan(permits, max(following - timing.advance, MIN_GAP), expected)
