@@ -24,14 +24,14 @@ __all__ = ["Admitted", "admit", "admit_ungated"]
 @dataclass(slots=True)
 class Admitted:
     """
-    What has become of the candidates of a claim.
+    A claim's leased jobs, divided into running, parked and put back.
     """
 
     deliveries: list[Delivery]
     """In the order in which they should start."""
     parked: list[Candidate] = field(default_factory=list)
     surplus: list[Candidate] = field(default_factory=list)
-    """They could run, but the claim has enough. They were put back."""
+    """Jobs that could run, but were put back because the claim has enough."""
     parked_unread: int = 0
     """How many more jobs were parked without being leased."""
 
@@ -45,11 +45,11 @@ def admit(
     has_surplus: bool = False,
 ) -> Admitted:
     """
-    Decide which candidates run, which are parked, and which are put back.
+    Decide which of a claim's leased jobs run, which are parked, and which are put back.
 
     Args:
-        take_by_id: leases and screens more jobs, which join a chunk.
-        has_surplus: the search has asked for more rows than the claim wants.
+        take_by_id: leases and checks more jobs, which join a chunk.
+        has_surplus: the claim may have leased more rows than it wants.
     """
     admitted = Admitted([job.delivery for job in candidates])
     admission = transition.admission

@@ -34,10 +34,10 @@ def fill_filters(
     request: ClaimRequest, candidates: Sequence[Candidate], start: int, wanted: ClaimFilter, *, has_lookahead: bool
 ) -> Iterator[ClaimFilter]:
     """
-    The filters that fill a chunk for each chunked job among the candidates from `start` on, as far as one claim may.
+    Yield filters that lease more jobs to fill a chunk for each chunked job in `candidates[start:]`, as room allows.
 
     Args:
-        candidates: the claim's candidates. The list grows between two filters.
+        candidates: the jobs that the claim has leased. The list grows after each filter.
         has_lookahead: jobs with a gate are probably blocked, so they get no chunk.
     """
     sizes = request.chunk_sizes
@@ -83,7 +83,7 @@ class Chunker:
     Groups one claim's jobs into chunks.
 
     Args:
-        _leased: the claim's candidates by id.
+        _leased: the claim's leased jobs by id.
         _lease: leases more jobs of a lane by their ids.
     """
 
@@ -99,14 +99,14 @@ class Chunker:
 
     def has_room_for(self, job: Candidate) -> bool:
         """
-        Whether a job fits into an open chunk.
+        Whether a job fits into a chunk that this claim is filling.
         """
         chunk = self._open.get((job.delivery.name, job.delivery.queue))
         return chunk is not None and chunk.fits(job)
 
     def add(self, job: Candidate, *, starts_at_once: bool, room: int, decided: Container[int]) -> list[Candidate]:
         """
-        Put a job into a chunk, and with it those that follow it at its gate. Returns them all.
+        Put a job into a chunk, with the jobs that wait behind it at its gate. Returns them all.
 
         Args:
             starts_at_once: whether a new chunk would start without waiting in memory.
@@ -159,7 +159,7 @@ class Chunker:
 
     def _lease_followers(self, job: Candidate, count: int, bytes_left: int) -> list[int]:
         """
-        Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
+        Lease the jobs directly behind this one at its gate, while they have its name and lane. Returns their ids.
         """
         delivery = job.delivery
         ids: list[int] = []

@@ -45,7 +45,7 @@ class Claim:
     @property
     def may_have_more(self) -> bool:
         """
-        Whether jobs were found that do not run, so that there may be others behind them.
+        Whether this claim has removed or parked jobs, so that more due jobs may lie behind them.
         """
         return bool(self.screening.removed or self.screening.has_parked or self.admitted.parked)
 
@@ -65,7 +65,7 @@ class Claim:
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """
-        Take the jobs in these lanes for which a settlement has made room, with their followers.
+        Lease the waiters in these lanes for which a settlement has made room, with their followers.
 
         That saves them being unparked and claimed.
         """
@@ -83,7 +83,7 @@ class Claim:
 
     def take_announced(self, lane: Lane, wanted: ClaimFilter) -> tuple[list[Delivery], list[ClaimedRow]]:
         """
-        Claim with a single statement, outside a transaction.
+        Claim from an announced lane with one statement, outside a transaction.
 
         Returns the deliveries, and the rows that would need a transaction. The caller has to put those back.
         """

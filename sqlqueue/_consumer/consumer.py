@@ -63,7 +63,7 @@ class Consumer:
 
 def host_name() -> str:
     """
-    Host and process, for people who look at rows. Ownership rests on tokens, never on this name.
+    This process as `hostname:pid`, for display only. Tokens decide who holds a job, never this name.
     """
     host = re.sub(r"[^A-Za-z0-9_.-]", "-", socket.gethostname())[:120]
     return f"{host}:{os.getpid()}"

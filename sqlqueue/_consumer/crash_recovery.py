@@ -32,7 +32,7 @@ class Quarantine(IntEnum):
 
 def quarantine_of(deliveries: Iterable[Delivery]) -> Quarantine:
     """
-    Tell which abandoned jobs are among these deliveries.
+    Whether any of these deliveries is of an abandoned job, and whether such a job is on its last attempt.
     """
     abandoned = [delivery.last_attempt for delivery in deliveries if delivery.reclaimed_from is not None]
     if any(abandoned):

@@ -61,7 +61,7 @@ class Deliveries:
 
     def reset(self, clock: Callable[[], float] = time.monotonic) -> None:
         """
-        Forget what is known about the rows, for another database.
+        Replace the consumer, to forget its cached state when the database changes.
         """
         self._clock = clock
         self._repair_at = clock() + REPAIR_INTERVAL
@@ -161,7 +161,7 @@ class Deliveries:
 
     def renew(self, delivery: Delivery, *, lease: float | timedelta | None = None) -> Delivery:
         """
-        Extend the lease, and return the delivery with its new end.
+        Extend the lease, and return a copy with the new `lease_until`.
         """
         length = check_lease(lease)
         until = self._clock() + length / 6

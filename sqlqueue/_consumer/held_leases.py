@@ -1,5 +1,5 @@
 """
-The transactions that renew leases, together with their holds and their progress.
+The transactions that renew leases, together with their holds and their jobs' progress.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ def renew_leases(
     leads: Mapping[int, int] = {},
 ) -> tuple[set[int], set[int]]:
     """
-    Extend at most 500 leases, and write their notes. Returns the ids that were extended, and those whose lease is
-    certainly lost.
+    Extend at most 500 leases, and store their jobs' progress and start times. Returns the ids that were extended, and
+    those whose lease is certainly lost.
 
     Args:
         leads: the lead of each job that is part of a series, by job id. Such a job's lease counts as extended only if
@@ -100,7 +100,7 @@ def _write_notes(connection: sa.Connection, tables: Tables, tokens: Mapping[int,
 
 def has_leases(connection: sa.Connection, tables: Tables, worker: str) -> bool:
     """
-    Whether a lease of this worker has time left. Reads the scheduled jobs too, but not the backlog.
+    Whether a lease of this worker has time left. Scans all jobs that are not due yet, but no due ones.
     """
     jobs = tables.jobs
     not_due = sa.select(jobs.c.id).where(jobs.c.available_at.between(now(), FAR))

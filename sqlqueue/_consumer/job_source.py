@@ -52,7 +52,7 @@ class _Unwanted(Exception):
 @dataclass(eq=False)
 class JobSource:
     """
-    Claims jobs, and passes over rows that the database refuses.
+    Claims jobs, and skips rows that make a claim's statement fail.
     """
 
     _database: QueueDatabase
@@ -190,8 +190,8 @@ class JobSource:
         """
         Take jobs of a lane that a notification has named, in one statement on a connection in autocommit.
 
-        If its answer is lost, the jobs come back when the lease ends. So it takes only those that have another attempt
-        then. `claim` takes all others.
+        If the database's reply is lost, the jobs come back when their lease ends. So it takes only jobs that have an
+        attempt left then. `claim` takes all others.
         """
         if not (lanes := self._finder.open([Lane(*lane)])):
             return []
@@ -209,9 +209,9 @@ class JobSource:
 
     def prepare_announced(self, connection: sa.Connection, request: ClaimRequest) -> None:
         """
-        Send the statements of `claim_announced` so that they take no job.
+        Warm up a connection by running the statements of `claim_announced` with a limit of 0.
 
-        On a new connection the first takes several times as long: the server has to load its catalogs and make a plan.
+        Their first execution takes several times as long: the server has to load its catalogs and make a plan.
         """
         _, wanted = self._finder.announced(Lane("", priority=0), replace(request, limit=0))
         for mark in (None, (FAR, 0)):

@@ -1,5 +1,5 @@
 """
-Lanes: the jobs of one queue and one priority, and the complete search for them.
+Lanes, and the query that finds all of them.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Lane:
     @property
     def precedence(self) -> tuple[int, float]:
         """
-        The lowest comes first: queues as named, then higher priorities.
+        The lane's sort key: queues in the requested order, then higher priorities.
         """
         # A row that was written by hand may have a string there on SQLite.
         return self.rank, -self.priority if isinstance(self.priority, int) else math.inf
@@ -50,8 +50,7 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
     """
     Find the lanes of these queues, or of all if none is named.
 
-    In order of precedence: queues as named, then higher priorities, then the lane whose first row has been due for
-    longest.
+    Sorted by the order of `queues`, then higher priority, then the longest-due first row.
     """
     ranks = {name: rank for rank, name in enumerate(queues)}
     lanes = []
@@ -73,7 +72,7 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
 
 def _sorts_before(stored: str, timestamp: str) -> bool:
     """
-    Compare as SQLite does, which keeps timestamps as text and sorts numbers before any text.
+    Whether `stored <= timestamp` in SQLite, which keeps timestamps as text and sorts numbers before any text.
     """
     try:
         float(stored)

@@ -1,5 +1,5 @@
 """
-Writes the outcome of each delivery exactly once, even if a COMMIT gets no answer.
+Writes the outcome of each delivery exactly once, even if the reply to a COMMIT is lost.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ LOST_CLAIM_TIME = 5.0  # seconds for which a server may be busy with a COMMIT wh
 @dataclass(eq=False)
 class OutcomeWriter:
     """
-    Settles deliveries in short transactions, and remembers the COMMITs whose answers were lost.
+    Settles deliveries in short transactions, and remembers the COMMITs whose replies were lost.
     """
 
     _database: QueueDatabase
@@ -56,10 +56,10 @@ class OutcomeWriter:
 
     def __post_init__(self) -> None:
         self._lost_claims: list[tuple[float, list[Settlement]]] = self._database.lost_claims
-        """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
+        """Claims whose COMMIT got no reply: until when to try, and the settlements that return their jobs."""
         self._maybe_applied: dict[tuple[int, str], Outcome | None] = {}
         """
-        Leases whose settlement got no answer to its COMMIT. If such a job is gone, that COMMIT may be the reason.
+        Leases whose settlement got no reply to its COMMIT. If such a job is gone, that COMMIT may be the reason.
 
         The value is the outcome of a job that was discarded as replaced.
         """
@@ -81,7 +81,7 @@ class OutcomeWriter:
         Args:
             is_last_try: settle jobs although their unique keys are locked elsewhere.
             handover: also lease jobs that have waited for these.
-            replaceable: the ids of unique jobs that end if they have been replaced. The caller has to report that.
+            replaceable: the ids of unique jobs to discard if a push has replaced them. The caller has to report that.
         """
         results = Results()
         for start in range(0, len(group), MAX_IDS_PER_STATEMENT):
@@ -102,7 +102,7 @@ class OutcomeWriter:
 
     def complete_alone(self, job: Delivery) -> bool:
         """
-        A shortcut of `settle` for a done job that hands nothing on: one statement, in autocommit mode.
+        Complete a job that frees no turn or slot with one statement in autocommit mode, as a shortcut of `settle`.
 
         That is a job that no other waits for, or one whose series continues. Returns False if the caller has to fall
         back to `settle`: the job is locked, is not ours any more, or a more urgent job may need its slot.
@@ -127,7 +127,7 @@ class OutcomeWriter:
 
     def has_rivals(self, member: Delivery) -> bool:
         """
-        Whether another job may have a better right to the slot of a series.
+        Whether a more urgent waiter may need the slot of this job's series.
         """
         ask = partial(has_rivals, tables=self._database.tables, member=member)
         return self._database.read(ask, autocommit=True)
@@ -202,7 +202,7 @@ class OutcomeWriter:
 
     def return_lost_claims(self) -> None:
         """
-        Return the jobs of claims whose COMMIT got no answer, if it was applied.
+        Return the jobs of claims whose COMMIT got no reply, in case it was applied.
         """
         for lost in list(self._lost_claims):
             until, back = lost

@@ -1,5 +1,5 @@
 """
-What follows the commit of a transition, and the repair of what nobody has followed up.
+Wakes waiters and folds batches after a transition's commit, and repairs the stalls where nobody did.
 
 Nothing hands a turn or a slot on when a worker dies, when a push replaces the holder, or when a row is deleted by hand.
 Workers look for such stalls every second, so they cost a delay and never a job.
@@ -49,7 +49,7 @@ class Repairs:
 
     def follow_up(self, work: FollowUp) -> bool:
         """
-        Do the work that a committed transition has left. Returns whether more jobs may be due now. Errors are logged.
+        Wake waiters and fold batches after a commit. Returns whether more jobs may be due now. Errors are logged.
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
@@ -83,7 +83,7 @@ class Repairs:
 
     def tick_in_claim(self, connection: sa.Connection, keys: Collection[str], free_slots: int) -> Flushed:
         """
-        `tick` for per-worker rates, in the transaction of a claim. Call `note_woken` after its commit.
+        Wake the next waiters of per-worker rates, in a claim's transaction. Call `note_woken` after its commit.
         """
         flushed = self._tick(connection, keys, free_slots).flush(notifies=False)
         self._finder.note_unparked(flushed.unparked)
@@ -91,10 +91,10 @@ class Repairs:
 
     def note_woken(self, flushed: Flushed, began: float | None = None) -> bool:
         """
-        Learn from a committed transaction. Returns whether it has woken jobs.
+        Update the throttle timers and the known lanes after a commit. Returns whether the transaction woke jobs.
 
         Args:
-            began: when it began, if it was a timer's tick.
+            began: when the transaction began, if it was a timer's tick.
         """
         if flushed.timers or flushed.ended_timers:
             self._timer_set.update(flushed.timers, flushed.ended_timers, began=began)
@@ -105,7 +105,7 @@ class Repairs:
 
     def find_stalls(self) -> dict[Key, int]:
         """
-        The keys and batches that wait although they need not, each with a number that changes when it makes progress.
+        The gate keys and batches that look stalled, each with a number that changes when it makes progress.
 
         A busy queue shows these for a moment all the time.
 
@@ -117,7 +117,7 @@ class Repairs:
 
     def watch(self, *, searches: bool = True) -> dict[Key, int]:
         """
-        `find_stalls` for a worker, which calls it every second.
+        Return the stalls, as `find_stalls` does. A worker calls this every second.
 
         While order keys or limits are in use, it also looks for an old snapshot.
 
@@ -165,7 +165,7 @@ class Repairs:
 
     def _read_stalls(self, connection: sa.Connection) -> dict[Key, int]:
         """
-        Takes no locks, and only one statement if no job waits for another.
+        Read the stalled keys and batches, without locks. It takes only one statement if no job waits for another.
         """
         tables = self._database.tables
         *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
@@ -187,7 +187,7 @@ def _logging_errors() -> Iterator[None]:
 
 def waits_in_use(tables: Tables) -> dict[str, sa.Exists]:
     """
-    For each kind of gate, and last for batches: whether any could be stalled.
+    An EXISTS for each kind of gate, and last for batches: whether any could be stalled.
     """
     gates_in_use = {kind: gate.in_use(tables).exists() for kind, gate in GATES.items()}
     return gates_in_use | {BATCH: sa.select(tables.batch_changes.c.id).exists()}

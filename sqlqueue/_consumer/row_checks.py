@@ -140,7 +140,7 @@ def _lease_end(now: datetime, seconds: float) -> datetime:
 
 def _find_damage(row: ClaimedRow, has_types: bool) -> str | None:
     """
-    Look for values that no job can have. The payload is not read yet.
+    Describe a value in the row that no job can have, or return None. The payload is not parsed.
     """
     if not (has_types and _has_optional_types(row)):
         return "a column holds a value of another type"

@@ -1,5 +1,5 @@
 """
-The one rule for how often a costly search may run.
+Limits how often a consumer runs each costly query.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NEVER_RUN = (0, 0, 0)
 
 class Budget:
     """
-    Pauses each search in proportion to what it costs. A search is named by any value.
+    Spaces out each kind of query, or *search*, in proportion to its duration. Any value names a search.
 
     Each search has its own budget. Otherwise a scan of the backlog would delay the quick search that finds new jobs.
     """
@@ -31,9 +31,9 @@ class Budget:
 
     def spend(self, search: Hashable, seconds: float) -> None:
         """
-        Record a search that has just ended.
+        Record the duration of a query that has just ended.
 
-        Its cost is the shorter of its last two runs: one may only have waited for the network.
+        Its cost is the shorter of its last two durations: one may only have waited for the network.
         """
         if len(self._runs) >= MAX_SEARCHES and search not in self._runs:  # most belong to lanes that are long gone
             self._runs.clear()
@@ -47,11 +47,11 @@ class Budget:
         self, search: Hashable, *, factor: int = REGULAR, free: float = CHEAP_SEARCH, unavoidable: float = 0.0
     ) -> float:
         """
-        Seconds until the search may run again. 0 if it may now.
+        Seconds until a costly query may run again. 0 if it may now.
 
         Args:
-            free: up to this cost it needs no pause.
-            unavoidable: the part of its cost that the cheaper alternative has too.
+            free: a query of up to this many seconds needs no pause.
+            unavoidable: the seconds that a cheaper query would take too.
         """
         _, cost, ended = self._runs.get(search, NEVER_RUN)
         if cost <= free:

@@ -1,9 +1,9 @@
 """
 Leases the jobs that follow a successor at its gate, so that they all run under its turn or slot.
 
-The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So the members but the
-last are settled as if they had no key, and a dead worker's series ends with its leases. `_worker/pipeline/series.py`
-runs the members.
+The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So all jobs of the series
+but the last are settled as if they had no key, and a dead worker's series ends with its leases.
+`_worker/pipeline/series.py` runs the members.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def lease_followers(transition: Transition, request: ClaimRequest, lead: Deliver
     Lease and return the followers of an admitted job, in order. If there are any, set `lead` on the whole series.
 
     Args:
-        take: leases and screens jobs that may wait in memory.
+        take: leases and checks jobs that may be prefetched.
     """
     connection = transition.connection
     tables = transition.tables
@@ -66,7 +66,7 @@ def lease_followers(transition: Transition, request: ClaimRequest, lead: Deliver
 
 def _next_in_line(transition: Transition, request: ClaimRequest, lead: Delivery) -> list[int]:
     """
-    The ids of the jobs behind this one, as far as they are quick and in its lane.
+    The ids of the waiters behind a lead, while they are in its lane and quick enough for a series.
     """
 
     def fits(job: Delivery | sa.Row[Any]) -> bool:

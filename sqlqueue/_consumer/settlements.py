@@ -49,7 +49,7 @@ class Settlement(NamedTuple):
 
     def within_series(self) -> Settlement:
         """
-        The settlement of a member that does not end its series.
+        A copy of this settlement for a job whose series continues after it.
 
         It frees no turn or slot, and a returned job waits for its limit again.
         """
@@ -62,7 +62,7 @@ class Settlement(NamedTuple):
 @dataclass(slots=True)
 class Results:
     """
-    The results of settling a group, by job id.
+    The results of settling several deliveries, by job id.
     """
 
     settled: set[int] = field(default_factory=set)
@@ -106,9 +106,9 @@ def settle(
     Args:
         worker: who has run them, for the failed table.
         is_last_try: settle jobs although their unique keys are locked elsewhere. Otherwise they would run again.
-        repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as
+        repeated: the ids of jobs that an earlier try may have settled, although its reply was lost. If a row is as
             such a try would have left it, the job counts as settled. The values are that try's `Results.replaced`.
-        replaceable: the ids of unique jobs that end instead of returning to the queue, if they have been replaced.
+        replaceable: the ids of unique jobs that are discarded instead of requeued, if a push has replaced them.
     """
     connection = transition.connection
     tables = transition.tables
@@ -165,7 +165,7 @@ def _end_replaced(
     transition: Transition, staying: Sequence[Settlement], replacements: Mapping[int, int], worker: str
 ) -> dict[int, Outcome]:
     """
-    Discard those of the jobs that were replaced while they were leased. Returns their new outcomes.
+    Discard the jobs that a push replaced while they were leased. Returns their new outcomes.
     """
     outcomes = {}
     endings = []
@@ -187,7 +187,7 @@ def _end_leases(
     connection: sa.Connection, tables: Tables, admission: Admission, staying: Sequence[Settlement], worker: str
 ) -> bool:
     """
-    End the leases of jobs that stay in the table, unless parking does that.
+    End the leases of jobs that stay in the jobs table, unless parking will end them.
 
     Returns whether some are back at their old positions.
     """
@@ -233,7 +233,7 @@ def _end_leases(
 
 def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
-    Free the slots of jobs that stay, and park those that a limit or a throttle has refused when they started.
+    Free the slots of jobs that stay in the jobs table, and park those that a limit or throttle refused at their start.
     """
     for job, outcome, _ in staying:  # a member that has not run has no claim to the turn of its series
         admission.settled(job, stays=job.lead is None or outcome.status is not Status.RETURNED)
@@ -252,7 +252,7 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
     """
     Free the turns and slots of deliveries that have no row any more, and wake their replacements.
 
-    A cancelled job keeps those until its handler ends.
+    A cancelled job keeps its turn and slots until its handler ends.
     """
     # The hold of a lead ends with its series.
     holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id) or job.unique]
@@ -269,8 +269,8 @@ def _classify_unsettled(
     repeated: Mapping[int, Outcome | None],
 ) -> list[Delivery]:
     """
-    Find out why rows could not be locked as ours: they are locked, or stale, or an earlier try without an answer has
-    settled them. Returns those that are not locked.
+    Record in `results` why deliveries were not settled: they are locked elsewhere, stale, or settled by an earlier try
+    whose reply was lost. Returns those that are not locked.
     """
     by_id = {settlement.delivery.id: settlement for settlement in group}
     rest = set(by_id) - results.settled - results.blocked

@@ -23,7 +23,7 @@ __all__ = ["cancel_batch", "fold_batch", "forget_batch", "rejoin_batches"]
 
 def fold_batch(connection: sa.Connection, tables: Tables, id: int) -> int | None:
     """
-    Bring a batch up to date, and push what is due. Returns the batch to fold next, if any.
+    Fold a batch, and push its due callbacks and links. Returns the batch to fold next, if any.
     """
     folded = fold(connection, tables, id)
     if folded.following:
@@ -91,7 +91,7 @@ def rejoin_batches(connection: sa.Connection, tables: Tables, retried: Mapping[i
 
 def _fold_all(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
     """
-    Lock and fold batches from the inside out.
+    Lock and fold batches, nested ones before their parents.
     """
     for id in sorted(ids, reverse=True):
         fold_batch(connection, tables, id)

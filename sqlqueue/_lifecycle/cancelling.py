@@ -100,7 +100,7 @@ def cancel_job(transition: Transition, id: int) -> bool:
 
 def cancel_jobs(transition: Transition, ids: Sequence[int]) -> Cancelled:
     """
-    Cancel those of the jobs that no transaction holds.
+    Cancel those of the jobs that are not locked elsewhere.
     """
     count = 0
     refusals = []
@@ -114,8 +114,8 @@ def cancel_jobs(transition: Transition, ids: Sequence[int]) -> Cancelled:
 
 def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     """
-    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many. Notices and jobs
-    with steps stay.
+    Remove as skipped those of up to 500 jobs that still wait in this queue and are not locked. Returns how many.
+    Notices and jobs with steps stay.
     """
     connection = transition.connection
     tables = transition.tables
@@ -128,7 +128,7 @@ def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
 
 def reading(tables: Tables) -> Query:
     """
-    The columns that `ending_of` needs.
+    A SELECT of the columns needed to build a job's ending.
     """
     jobs = tables.jobs
     columns = jobs.c["id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key"]

@@ -30,7 +30,7 @@ MAX_REPLACED = 5
 
 def replace_owner(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:
     """
-    Change the job that holds the key into this one. If it has started or is being claimed, write this one behind it.
+    Overwrite a unique key's owner with this job, or insert it behind an owner that has started or is being claimed.
 
     The key is locked, so no other transaction settles the owner or gives its key to another job.
     """
@@ -51,7 +51,7 @@ def replace_owner(connection: sa.Connection, tables: Tables, job: BoundJob, wake
 
 def jobs_to_wait_for(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> tuple[int, ...]:
     """
-    The owner of a key, and the jobs that it may have to wait for itself. It could be deleted before those have ended.
+    The ids that a replacement waits for: the key's owner and, as that may be deleted, the jobs the owner waits for.
 
     An owner past its deadline is left out, as it will not run.
     """
@@ -64,13 +64,13 @@ def jobs_to_wait_for(connection: sa.Connection, tables: Tables, owner: KeyOwner)
 
 def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> OldJob | None:
     """
-    Lock a job if it still waits, or else return None.
+    Lock a job if it has not started, or else return None.
 
-    A job whose lease has ended does not wait: its worker may yet complete it.
+    A job whose lease has ended counts as started: its worker may yet complete it.
 
     An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the
-    running job locked, and its lease could not be renewed before the caller commits. That is also why only jobs are
-    locked that were seen waiting.
+    running job locked, and its lease could not be renewed before the caller commits. That is also why only jobs that
+    were seen unstarted are locked.
     """
     if was_claimed_meanwhile(connection, tables, tables.jobs.c.id == id, tables.jobs.c.unique_key == key):
         return None

@@ -1,5 +1,5 @@
 """
-The ways out of the failed table: back into the jobs table, or gone.
+Retries and deletes the jobs in the failed table.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ __all__ = ["Retried", "failed_since", "forget_failed", "retry_failed"]
 
 class Retried(NamedTuple):
     """
-    The jobs that one transaction has put back.
+    Counts of the failed jobs that one transaction has retried.
     """
 
     jobs: int = 0
@@ -60,7 +60,7 @@ def retry_failed(
     to_queue: str | None = None,
 ) -> Retried:
     """
-    Put up to 500 jobs back as they were pushed, or on `to_queue`. Another call may have been faster for some.
+    Requeue up to 500 failed jobs as they were pushed, or on `to_queue`. A concurrent call may have taken some.
 
     Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key
     only if that is free, and belongs to its batch unless that was cancelled.
@@ -140,7 +140,7 @@ def _lock(
 
 def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> dict[int, str]:
     """
-    Returns the keys that jobs have got back, by job id.
+    Give retried jobs their unique keys back where possible. Returns those keys by job id.
     """
     keyed = [row for row in rows if isinstance(row.unique_key, str) and row.unique_key.isascii()]  # others are damaged
     free = reserve_keys(connection, tables, {row.unique_key for row in keyed})

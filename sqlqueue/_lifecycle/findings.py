@@ -1,5 +1,5 @@
 """
-Stores what failed runs have shown about jobs. A header survives claims, parking, and workers of earlier releases.
+Stores the findings of jobs in a header, which survives claims, parking, and workers of earlier releases.
 """
 
 from __future__ import annotations

@@ -27,10 +27,10 @@ __all__ = ["complete_in_handler", "needs_lock"]
 
 def needs_lock(connection: sa.Connection) -> bool:
     """
-    Whether the row has to be locked before the handler starts.
+    Whether a job's row has to be locked before its transactional handler starts.
 
-    Otherwise a renewal meanwhile would make the DELETE fail, or, where rows cannot be locked, a transaction that reads
-    first could not write later.
+    Otherwise a renewal meanwhile would make the job's DELETE fail, or, where rows cannot be locked, a transaction that
+    reads first could not write later.
     """
     database = database_of(connection.dialect)
     return not database.locks_rows or database.has_strict_snapshots(connection)
@@ -38,8 +38,8 @@ def needs_lock(connection: sa.Connection) -> bool:
 
 def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, jobs: Sequence[HeldJob]) -> None:
     """
-    Remove done jobs. Their worker hands on turns and slots and wakes replacements after the commit: an old snapshot
-    would not show who is next.
+    Remove done jobs in their handler's transaction. Their worker frees turns and slots and wakes replacements after the
+    commit, because the handler's snapshot may not show who is next.
 
     Raises:
         StaleDelivery: a delivery no longer holds its job. The caller has to roll back.

@@ -19,9 +19,9 @@ __all__ = ["was_claimed_meanwhile"]
 
 def was_claimed_meanwhile(connection: sa.Connection, tables: Tables, *is_job: sa.ColumnElement[bool]) -> bool:
     """
-    Whether a fresh read shows that the job is leased or has steps.
+    Whether a read outside the caller's snapshot shows that the job is leased or has steps.
 
-    False also if that cannot be determined, or if the caller's lock would do no harm.
+    False also if that cannot be determined, or if locking the job would do no harm.
 
     Args:
         is_job: conditions that identify the job. Its id is not enough, as the caller may have changed to another

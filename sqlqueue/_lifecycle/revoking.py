@@ -1,7 +1,7 @@
 """
 Revoking Celery's tasks.
 
-Each payload lists the keys that revoke it, so nobody has to find its row, and it may be sent later.
+Each task's payload lists the keys that revoke it, so its row need not be found, and it may be pushed later.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def keys_in_entry(entry: Mapping[str, object]) -> Sequence[str]:
 
 def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, terminate: bool) -> None:
     """
-    Revoke the tasks that list one of these keys.
+    Revoke the tasks whose payloads list one of these revocation keys.
 
     Args:
         terminate: also ask the workers to cancel such tasks that are running.
@@ -65,7 +65,7 @@ def find_revoked(connection: sa.Connection, tables: Tables, deliveries: Collecti
 
 def revoked_among(connection: sa.Connection, tables: Tables, keys: Mapping[int, Sequence[str]]) -> set[int]:
     """
-    The ids of the revoked tasks, given the keys of each.
+    The ids of the revoked tasks, given each task's revocation keys.
     """
     query = _revoked(tables, database_of(connection.dialect))
     listed = {key for own in keys.values() for key in own}

@@ -23,7 +23,7 @@ MAX_LISTED = 30
 
 class Rewind(NamedTuple):
     """
-    What a retry from a step affects.
+    The stored steps and the checkpoint that a retry from a step erases.
     """
 
     rows: Sequence[StepRow]
@@ -32,11 +32,11 @@ class Rewind(NamedTuple):
 
 def plan_rewind(connection: sa.Connection, tables: Tables, id: int, name: str) -> Rewind:
     """
-    Check the retry of a failed job from a step, and change nothing.
+    Work out what retrying a failed job from a step would erase. Changes nothing.
 
     Raises:
         OptionError: the job has no record of this step.
-        StepError: children of the joins to forget are unfinished.
+        StepError: a join to be erased has unfinished children.
     """
     failed = tables.failed.c
     has_any = connection.scalar(sa.select(has_steps(tables.failed)).where(failed.id == id))
@@ -59,7 +59,7 @@ def plan_rewind(connection: sa.Connection, tables: Tables, id: int, name: str) -
 
 def rewind_failed(connection: sa.Connection, tables: Tables, id: int, plan: Rewind) -> None:
     """
-    Forget a step and all that began later. This transaction has locked the failed job, and retries it next.
+    Erase a stored step and all later ones. This transaction has locked the failed job, and retries it next.
     """
     forget_steps(connection, tables, id, plan.rows)
     if plan.has_checkpoint:  # it may lie behind the forgotten steps, which the handler would then skip

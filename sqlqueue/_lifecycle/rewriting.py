@@ -1,6 +1,5 @@
 """
-A task's own retry: the new message replaces the old one in its row, so the job keeps its id, its turn and its unique
-key.
+A retry by Celery or Dramatiq overwrites the task's row, so the job keeps its id, its turn and its unique key.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ __all__ = ["rewrite_rows"]
 
 def rewrite_rows(connection: sa.Connection, tables: Tables, rewrites: Sequence[tuple[Delivery, Rewrite]]) -> None:
     """
-    Write the new messages into the rows of their jobs, which this transaction has locked.
+    Write the new payloads and options of retried tasks into their rows, which this transaction has locked.
     """
     for job, new in rewrites:
         values = {"payload": new.payload, "queue": new.queue, "priority": new.priority, "deadline": new.deadline}

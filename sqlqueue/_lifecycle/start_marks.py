@@ -26,7 +26,7 @@ __all__ = ["mark_all", "mark_each"]
 
 def mark_all(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]) -> bool:
     """
-    Mark the tasks of one claim with one statement.
+    Write the start marks of one claim's tasks with one statement.
 
     Returns False if one of them may be stale or revoked. Then `mark_each` has to find out which.
     """
@@ -36,7 +36,7 @@ def mark_all(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]
 
 def mark_each(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]) -> set[int]:
     """
-    Mark tasks one by one. Returns the ids of those that may start: still ours, and not revoked since their claim.
+    Write start marks one by one. Returns the ids of the tasks that may start: not stale, nor revoked since the claim.
     """
     revoked = find_revoked(connection, tables, jobs)
     marked = set()

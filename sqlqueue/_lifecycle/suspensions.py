@@ -55,7 +55,7 @@ def suspension_delays(
 
 def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | None:
     """
-    Wake a job that is suspended for a signal or a mailbox, in the sender's transaction. Returns its queue then.
+    Wake a job that is suspended for a signal or a mailbox, in the sender's transaction. Returns its queue if woken.
     """
     if has_old_snapshot(connection):
         # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that
@@ -81,7 +81,7 @@ def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[in
 
 def run_now(connection: sa.Connection, tables: Tables, id: int, *, skips_sleep: bool) -> bool:
     """
-    End the delay of a job, or the backoff of the job or its steps. Returns False if that would not let it go on.
+    End the delay of a job, or the backoff of the job or its steps. Returns False if the job would still not run.
 
     Args:
         skips_sleep: also end the sleeps that the job is in.

@@ -1,8 +1,8 @@
 """
-Notices: jobs that tell Celery or Dramatiq that one of its tasks has ended without it.
+Notices: jobs that tell Celery or Dramatiq that one of its tasks was ended by sqlqueue.
 
-A notice is written in the transaction that removes the task, so it is not lost, and that process needs neither the
-library nor its backend.
+A notice is written in the transaction that removes the task, so it is not lost, and the removing process needs neither
+the library nor its backend.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def notice_of(queue: str, payload: Mapping[str, Any], ending: Mapping[str, Any])
     """
     The notice for one task, or an empty list.
 
-    Clearing a long queue must not fill it again, so a skipped task has a notice only if somebody may wait for it.
+    Clearing a long queue must not fill it again, so a skipped task has a notice only if its result may be awaited.
     """
     entry = open_entry(payload) or {}
     name = NOTICE_NAMES.get(str(entry.get("library")))

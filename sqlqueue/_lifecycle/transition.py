@@ -1,5 +1,5 @@
 """
-The one way out of the jobs table.
+Transitions, through which every job leaves the jobs table.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ DAMAGED_CHAIN = Failure.from_text("the job is done, but the rest of its chain is
 @dataclass(slots=True)
 class FollowUp:
     """
-    What is left to do after the commit. If it is never done, the repair finds it.
+    The folds and wakeups left for after a transition's commit. If they are never done, the repair finds them.
     """
 
     batches: set[int] = field(default_factory=set)
@@ -65,7 +65,7 @@ class FollowUp:
 
 def needs_row(registry: Registry, delivery: Delivery) -> bool:
     """
-    Whether a done job has to go through `Transition.remove`.
+    Whether a done job needs the full `Transition.remove`: it has a unique key, a chain, steps, a parent or `keep`.
     """
     is_linked = delivery.unique or delivery.is_chained or delivery.has_steps or delivery.lineage is not None
     return is_linked or (registry.keeps_jobs and registry.retention(delivery.name) > 0)
@@ -76,7 +76,7 @@ class Transition:
     What one transaction does to jobs, with all that follows from it. Call `finish` last.
 
     Args:
-        ctid: where to read the row, if it is about a single job. See `checked_ctid`.
+        ctid: the physical address of the row, if there is only one job. See `checked_ctid`.
         locked: see `Admission`.
         watch: see `Admission`.
         grace: for how long expired leases still count.
@@ -147,7 +147,7 @@ class Transition:
         """
         A shortcut of `remove` for done jobs whose rows need not be read: one statement locks and deletes them.
 
-        Returns the ids of those that were still ours.
+        Returns the ids of those that were not stale.
         """
         by_token: defaultdict[str, list[int]] = defaultdict(list)
         for delivery in deliveries:
@@ -214,13 +214,13 @@ class Transition:
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         """
-        `deleting.py` and `in_handler.py` override this.
+        Free the jobs' unique keys. `deleting.py` and `in_handler.py` override this.
         """
         return free_keys(self.connection, self.tables, {ending.id: str(ending.unique_key) for ending in endings})
 
     def _record_children(self, endings: Sequence[Ending]) -> None:
         """
-        `deleting.py` overrides this.
+        Store the results of joins' children. `deleting.py` overrides this.
         """
         record_children(self.connection, self.tables, endings)
 

@@ -1,9 +1,9 @@
 """
 Serves the fair keys of a lane round-robin.
 
-A lane is claimed in the plain order until its rows show that it has keys, and again while only one key has due jobs.
-What is remembered here only decides the order: the plain order fills whatever the keys leave, so no job waits for it
-while a slot is free.
+A lane is claimed in the plain order until its rows show fair keys, and again while only one key has due jobs. The
+remembered keys only decide the order: the plain order fills the rest of a claim, so no job waits for its key while a
+slot is free.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ SEARCH_EVERY = 0.05  # seconds
 UNKNOWN_SECONDS = 10.0  # a key's jobs count as slow until one has ended
 
 Position = tuple[datetime, int]
-"""The due time and id from which on the jobs of a key are read."""
+"""The due time and id at which the read of a fair key's jobs starts."""
 START: Position = (EARLIEST, 0)
 
 
 @dataclass(eq=False)
 class FairLane:
     """
-    The keys of one lane that had due jobs. Threads may share it: each access to `_keys` is one atomic call.
+    The fair keys of one lane that had due jobs. Threads may share it: each access to `_keys` is one atomic call.
     """
 
     _tables: Tables
@@ -83,10 +83,10 @@ class FairLane:
         self, connection: sa.Connection, lane: Lane, *, is_eager: bool, leased: Sequence[ClaimedRow] = ()
     ) -> None:
         """
-        Find the keys that have due jobs, if it is time to. New ones come last, the longest waiting first.
+        Find the fair keys with due jobs, unless that was done too recently. New keys go last, longest waiting first.
 
         Args:
-            is_eager: also search after each search for lanes, if that is cheap.
+            is_eager: if it is cheap, also search whenever the lanes were read anew.
             leased: rows that the caller may put back. Their keys come first.
         """
         began = self._clock()
@@ -122,7 +122,7 @@ class FairLane:
 
     def rewind(self, row: ClaimedRow) -> None:
         """
-        A leased row was put back at its position.
+        Move the read position of a fair key back to this row, whose lease was undone.
         """
         key = self.key_of(row)
         self._keys[key] = min(self._keys.get(key, START), (in_utc(row.due), 0))
@@ -140,7 +140,7 @@ class FairLane:
         self, connection: sa.Connection, lane: Lane, wanted: ClaimFilter, load: KeyLoad, screening: Screening
     ) -> SearchSteps[list[int]]:
         """
-        Lock the first jobs of the next keys, yield filters for them, and add them to `load`.
+        Lock the first jobs of the next fair keys, yield filters that lease them, and count them in `load`.
 
         It stops when only one key is left.
 
@@ -178,9 +178,9 @@ class FairLane:
 
     def _lock(self, connection: sa.Connection, wanted: Counter[str], skip: Sequence[int], grace: int) -> dict[int, str]:
         """
-        Lock the first jobs of these keys. Returns their keys by id.
+        Lock the first jobs of these fair keys. Returns each job's key by id.
 
-        Jobs within the `grace` are not even locked, because their workers' renewals would skip them.
+        Jobs whose lease ended within `grace` seconds are not locked, or their workers' renewals would skip them.
         """
         database = database_of(connection.dialect)
         condition = outside_grace(database, grace) if grace else None
@@ -198,9 +198,9 @@ class FairLane:
 
     def _rotate(self, picks: Sequence[str], empty: Container[str]) -> None:
         """
-        Move the keys that were served to the end, and forget those without more jobs.
+        Move the served fair keys to the end of the round-robin, and forget those without more jobs.
 
-        If the search has more to find, make room for those.
+        At `MAX_KEYS`, forget served keys too, to make room for new ones.
         """
         for key in reversed(dict.fromkeys(reversed(picks))):
             position = self._keys.pop(key, None)
@@ -235,7 +235,7 @@ class Fairness:
 
 def _contenders(keys: Sequence[str], load: KeyLoad) -> list[Contender]:
     """
-    Weight the keys so that all get the same number of slots, and the same seconds of prefetched work.
+    Weight fair keys so that all get the same number of slots, and the same seconds of prefetched work.
 
     If all got the same number of jobs, slow jobs would soon fill every slot.
     """

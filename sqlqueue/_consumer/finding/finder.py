@@ -1,8 +1,8 @@
 """
 What one consumer remembers between claims, and when it searches for lanes again.
 
-Dead rows stay in the index for as long as any transaction may see them, and a complete search passes over all of them.
-So a worker makes few of those, and probes the recent part of the known lanes in between.
+Dead rows stay in the index while any transaction may see them, and a complete search reads them all. So a worker makes
+few complete searches, and in between *probes*: it reads only the recent part of the known lanes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MAX_SELECTIONS = 256
 
 class Plan(NamedTuple):
     """
-    Where a claim looks. It is decided before the transaction, which may be repeated.
+    Which lanes a claim reads. Decided before the claim's transaction, which may be repeated.
     """
 
     request: ClaimRequest
@@ -49,9 +49,9 @@ class Plan(NamedTuple):
 
 class Finder:
     """
-    Knows the lanes of each selection of queues, which fair key is next, and which queues are closed.
+    Remembers the lanes of each requested list of queues, the next fair key, and the paused queues.
 
-    Others only report events to it.
+    Other code changes it only by reporting events.
 
     Args:
         backed_off_queues: returns the queues whose relays are backing off from their brokers.
@@ -77,10 +77,10 @@ class Finder:
 
     def plan(self, request: ClaimRequest, *, must_search: bool = False) -> Plan | None:
         """
-        Decide where a claim looks. Returns None if there is no reason to open a transaction.
+        Decide which lanes a claim reads. Returns None if there is no reason to open a transaction.
 
         Args:
-            must_search: its transaction is going to unpark jobs, in lanes that may not be known.
+            must_search: the claim will unpark jobs, in lanes that may not be known.
         """
         lookahead = self.lookahead
         self.lookahead = 0
@@ -108,7 +108,7 @@ class Finder:
 
     def search(self, connection: sa.Connection, plan: Plan, screening: Screening) -> Search:
         """
-        Take from the known lanes, and if that is not enough from those that a new search finds.
+        Build a claim's `Search`: over the planned lanes, then, if they have too few jobs, over newly read ones.
         """
 
         def selections() -> Iterator[tuple[KnownLanes, list[Lane]]]:
@@ -134,7 +134,7 @@ class Finder:
 
     def note_claim(self, plan: Plan, search: Search, screening: Screening, admitted: Admitted) -> None:
         """
-        Learn from a claim that has been committed.
+        After a claim's commit, update where and how much the next claim reads.
         """
         self.lookahead = _next_lookahead(admitted)
         self._expects_quarantine = screening.takes_no_abandoned
@@ -154,10 +154,10 @@ class Finder:
 
     def announced(self, lane: Lane, request: ClaimRequest) -> tuple[Lane, ClaimFilter]:
         """
-        The filter for a lane that a notification has named.
+        The lane that a notification has named, and a filter to claim from it.
 
-        It admits only jobs that need no further statement, and that have another attempt if the answer to the claim is
-        lost.
+        The filter matches only jobs that need no further statement, and that have an attempt left if the database's
+        reply to the claim is lost.
         """
         known = self._known.get(tuple(request.queues))
         found = known and known.find(lane.queue, lane.priority)
@@ -177,13 +177,13 @@ class Finder:
 
     def open_lanes(self, queues: Sequence[str]) -> list[Lane]:
         """
-        Search completely, whatever it costs.
+        Read all lanes anew, whatever it costs. Omits paused queues and those whose relays back off.
         """
         return self.open(self._database.read(partial(self._search_lanes, queues=tuple(queues)), autocommit=True).lanes)
 
     def timers(self, queues: Sequence[str]) -> tuple[float | None, float | None]:
         """
-        Seconds until the next job is due as far as the last search knows, and until a claim should be tried again.
+        Seconds until the next known job is due, and until a claim should be tried again. Each is None if unknown.
         """
         known = self._known.get(tuple(queues))
         return (None, None) if known is None else known.timers()
@@ -200,14 +200,14 @@ class Finder:
 
     def invalidate(self) -> None:
         """
-        Jobs may have become due anywhere. Claims search again as soon as the budget allows.
+        Mark all known lanes as outdated, because jobs may be due anywhere. Claims reread them as often as cost allows.
         """
         for known in list(self._known.values()):
             known.is_outdated = True
 
     def note_unparked(self, jobs: Iterable[sa.Row[Any]]) -> None:
         """
-        These jobs are back at their old positions. If searches are slow, the next one may be seconds away.
+        Let claims read back to these unparked jobs. If searches for lanes are slow, the next may be seconds away.
         """
         for job in jobs:
             for known in list(self._known.values()):
@@ -217,7 +217,7 @@ class Finder:
         self, connection: sa.Connection, queues: tuple[str, ...], *, may_probe: bool = False
     ) -> KnownLanes:
         """
-        Find and remember the lanes of these queues. A probe may miss rows that have been due for long.
+        Find and remember the lanes of these queues. `may_probe` allows a cheaper read, which may miss long-due rows.
         """
         began = self._clock()
         before = self._known.get(queues)
@@ -248,7 +248,7 @@ class Finder:
 
 def _next_lookahead(admitted: Admitted) -> int:
     """
-    How many extra rows the next claim leases. That doubles while most jobs are blocked, to park them in bulk.
+    How many extra rows the next claim leases. The number doubles while most jobs are blocked, to park them in bulk.
     """
     if admitted.surplus or len(admitted.parked) <= len(admitted.deliveries):
         return 0

@@ -1,5 +1,5 @@
 """
-The lanes that one search has found, and how far claims have got in each.
+The lanes that one query has found, and how far claims have read in each.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class KnownLanes:
     is_complete: bool
     """False after a probe."""
     database_time: datetime | None
-    """When it searched, by the database's clock, as far as that is known."""
+    """The time of the search by the database's clock, if known."""
     emptied: list[Lane] = field(default_factory=list)
-    """Some lanes that earlier searches found."""
+    """Some lanes that only earlier searches found."""
     low_water_marks: dict[tuple[Lane, bool], tuple[Any, int]] = field(default_factory=dict)
     """
     By lane and whether the claim prefetches: the due time and id up to which everything has been taken.
@@ -70,7 +70,7 @@ class KnownLanes:
 
     def promising(self) -> list[Lane]:
         """
-        The lanes in which rows are due, and a few others which may have got some since.
+        The lanes in which rows are due, and a few others which may have got due rows since the last search.
         """
         age = self.age
         likely = [lane for index, lane in enumerate(self.lanes) if lane.due_in <= age or index < MAX_GUESSED_LANES]
@@ -84,11 +84,11 @@ class KnownLanes:
 
     def probe_starts(self, now: float) -> dict[Lane, datetime]:
         """
-        The due time from which a probe has to read each lane.
+        The due time from which to read each lane in a probe, a search that skips the older part of the index.
 
         A job is committed some time after it was due. So each probe looks back 4 s, every second one 8 s, every fourth
-        one 16 s, and so on: a late job waits for a small part of its delay, and the cost grows with the logarithm of
-        the snapshot's age.
+        one 16 s, and so on: a late commit delays its job by only a small part more, and the cost grows with
+        the logarithm of an old snapshot's age.
         """
         if self.database_time is None:
             return {}
@@ -104,7 +104,7 @@ class KnownLanes:
 
     def timers(self) -> tuple[float | None, float | None]:
         """
-        Seconds until the next known job is due, and until the time that `come_back` has set. Negative if overdue.
+        Seconds until the next known job is due, and until a claim should be tried again. Negative if overdue.
         """
         due_in = min((lane.due_in - self.age for lane in self.lanes if lane.due_in > 0), default=None)
         # Also if it has passed: the claim that set it may have taken longer.
@@ -112,7 +112,7 @@ class KnownLanes:
 
     def come_back(self, pause: float) -> None:
         """
-        Note that there is a reason to claim again in so many seconds.
+        Ask for another claim in `pause` seconds.
         """
         self._back_at = self.clock() + pause
 
@@ -128,7 +128,7 @@ class KnownLanes:
 
     def rewind(self, queue: str, priority: int, due: datetime) -> None:
         """
-        Lower the low-water marks for a job that is back at its old position.
+        Make claims read a lane from an earlier point, for a job that has its old due time back.
         """
         if lane := self.find(queue, priority):
             # SQLite compares timestamps as text. It keeps no dead rows, so the whole lane is cheap to read.

@@ -25,10 +25,10 @@ def probe_lanes(
     connection: sa.Connection, tables: Tables, queues: Sequence[str], starts: Mapping[Lane, datetime]
 ) -> list[Lane] | None:
     """
-    `find_lanes` for these lanes, each from a due time on. Returns None if the queues have another lane.
+    Find each lane's first due time, from its time in `starts` on. Returns None if the queues have another lane.
 
-    It reads ahead for the shortest lease, as the dead versions of leased rows lie beyond.
-    A lane without a row until then counts as due then.
+    It reads only up to `MIN_LEASE` seconds from now, as the dead versions of leased rows lie beyond. A lane without a
+    row in that range counts as due at its end.
     """
     lanes = sorted(starts, key=lambda lane: (lane.queue, lane.priority))
     statement = _probing(tables, tuple(queues), tuple((lane.queue, lane.priority) for lane in lanes))
@@ -70,9 +70,9 @@ def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, in
 
 def _gaps(column: sa.Column[Any], values: Sequence[Any]) -> Iterator[list[sa.ColumnElement[bool]]]:
     """
-    The ranges before, between and after these values.
+    Conditions for the ranges before, between and after these values.
 
-    They cover all others, also where the server sorts in another order.
+    They cover all other values, even if the server sorts differently.
     """
     for low, high in itertools.pairwise([None, *values, None]):
         above = [] if low is None else [column > low]

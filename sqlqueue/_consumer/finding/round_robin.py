@@ -1,5 +1,5 @@
 """
-Who gets the next jobs: the one policy for fair keys and for weighted queues. It knows no clock and no database.
+Decides which fair key or weighted queue gets the next jobs. It uses no clock and no database.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Contender(NamedTuple):
 
 def share_out(count: int, contenders: Sequence[Contender]) -> list[str]:
     """
-    Give each of `count` jobs to the contender with the lowest load for its weight, and return their names.
+    Give each of `count` jobs to the fair key or queue with the fewest jobs for its weight. Returns a name per job.
 
     The first contender wins a tie.
     """
@@ -43,7 +43,7 @@ def share_out(count: int, contenders: Sequence[Contender]) -> list[str]:
 
 class QueueShares:
     """
-    Counts the starts of weighted queues.
+    Counts the runs that each weighted queue has started.
     """
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ class QueueShares:
 
     def contenders(self, weights: Mapping[str, int]) -> list[Contender]:
         """
-        The queues with their loads. A queue is at most one round behind, so it gains no credit while it is empty.
+        The queues with their counts of started runs. A count lags at most one round, so an empty queue gains no credit.
         """
         starts = self._starts
         rounds = max(starts.get(name, 0) / weight for name, weight in weights.items())

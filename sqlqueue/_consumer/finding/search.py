@@ -36,10 +36,10 @@ MAX_CLEARED_AHEAD = 100  # rows that a statement leases in addition, because the
 @dataclass(eq=False)
 class Search:
     """
-    Yields filters until the screening has passed as many jobs as the claim wants.
+    Yields the filters by which a claim leases rows, until it has enough jobs that may run.
 
     Args:
-        _selections: the lanes to take from. A later selection is only read if the earlier ones had too few jobs.
+        _selections: lists of lanes to take from. A later list is only read if the earlier ones had too few jobs.
         lookahead: how many more small rows to lease than were asked for, because many are expected to be blocked.
         _expects_quarantine: abandoned jobs are probably waiting to run one at a time.
     """
@@ -75,7 +75,7 @@ class Search:
 
     def accepts(self, step: SearchStep, rows: Sequence[ClaimedRow], began: float) -> bool:
         """
-        Report the rows that a step has leased. Returns False if they have to be put back.
+        Record the rows that a filter has leased. Returns False if they must be put back to serve fair keys round-robin.
         """
         step.rows = rows
         step.took = self._clock() - began
@@ -88,7 +88,7 @@ class Search:
 
     def in_order(self) -> list[Candidate]:
         """
-        The candidates in the order in which they should start.
+        The leased jobs in the order in which they should start.
         """
         key = attrgetter("precedence") if self._has_fair_keys else None
         candidates = sorted(self._candidates, key=key)  # the sort is stable, so the keys keep their order
@@ -149,7 +149,7 @@ class Search:
 
     def _from_lane(self, known: KnownLanes, lane: Lane, total: int, ahead: int) -> SearchSteps[bool]:
         """
-        Take from one lane: first jobs that start at once, then those that are prefetched or part of the lookahead.
+        Take from one lane: first jobs that start at once, then those that are prefetched or expected to be parked.
 
         Returns whether the lane may have more.
 
@@ -187,7 +187,7 @@ class Search:
 
     def _fairly(self, lane: Lane, wanted: ClaimFilter) -> SearchSteps[SearchStep]:
         """
-        Serve the lane's fair keys round-robin, and fill up in the plain order. Returns the step for the plain order.
+        Serve the lane's fair keys round-robin, and fill up in the plain order. Returns the latter's filter and rows.
         """
         is_eager = not self._request.best_effort
         if (fair := self._fairness.contended(lane)) is not None:

@@ -1,5 +1,5 @@
 """
-What a search hands to a claim.
+The filters that a claim leases by, each with its result.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["SearchStep", "SearchSteps"]
 @dataclass(slots=True)
 class SearchStep:
     """
-    A filter for one statement. The generator that has yielded it resumes when the rows have been leased and screened.
+    A filter for one statement of a claim. The generator that yields it resumes once its rows are leased and checked.
     """
 
     lane: Lane

@@ -1,5 +1,5 @@
 """
-The errors of a job's failed attempts. They are a JSON list in its row, and move with it between the tables.
+The errors of a job's failed attempts. They are a JSON list in its row, and move with the job between tables.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: NewErrors) 
 
 def with_errors(connection: sa.Connection, tables: Tables, errors: NewErrors) -> dict[int, str]:
     """
-    The values that `append_errors` would store, for a caller that writes the rows anyway.
+    Each job's `errors` column with its new error appended, for a caller that writes the rows anyway.
     """
     if not errors or not has_v2(connection, tables):
         return {}

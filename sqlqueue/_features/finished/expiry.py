@@ -1,7 +1,7 @@
 """
-Deletes expired records.
+Deletes expired rows of the finished table.
 
-Nothing else knows how many results a batch should have, so lost ones leave a tombstone while their batch exists.
+Nothing else knows how many results a batch should have, so deleted ones leave a tombstone while the batch exists.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sqlqueue._database.versions import missing_job_columns
 __all__ = ["TOMBSTONE", "delete_expired"]
 
 TOMBSTONE = "expired"
-"""The state of such a row. Only `batches.results` sees it."""
+"""The state of a tombstone. Only `batches.results` sees it."""
 RECHECK_SECONDS = 7 * 86_400
 ERASED = {
     "payload": "{}",
@@ -28,7 +28,7 @@ ERASED = {
 
 def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> list[int]:
     """
-    Delete records that this transaction has locked, except for one tombstone for each batch and job name among them.
+    Delete locked rows of the finished table, but keep one for each batch and job name as an empty tombstone.
     Returns the ids of those that have steps.
     """
     database = database_of(connection.dialect)
@@ -46,7 +46,7 @@ def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]
 
 def _choose_tombstones(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> set[int]:
     """
-    The highest id of each batch and name: a reader that has not passed all of the deleted results still comes to it.
+    Pick tombstones: each batch and name's highest id, which a reader still reaches if it has missed a deleted result.
     """
     batches = tables.batches.c
     last = {

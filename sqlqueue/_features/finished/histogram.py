@@ -30,7 +30,7 @@ class Histogram(Counter[int]):
 
     def add_stored(self, text: str) -> None:
         """
-        Add the result of `to_text`. Damaged text is ignored: statistics must not stop a worker.
+        Add the counts of a histogram stored as JSON. Damaged text is ignored: statistics must not stop a worker.
         """
         with suppress(ValueError, TypeError, OverflowError):
             for bucket, count in json.loads(text):

@@ -56,7 +56,7 @@ def record_finished(
     connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending], ctid: str | None = None
 ) -> None:
     """
-    Copy the rows of those jobs that have not failed and whose option `keep` asks for it.
+    Copy ending jobs to the finished table, if they have `keep` and have not failed.
     """
     groups: dict[tuple[str, Status], list[Ending]] = {}
     for job in endings:
@@ -91,9 +91,9 @@ def _redacted_payloads(
     connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]
 ) -> dict[int, str]:
     """
-    The payloads of jobs of one name, if they are encrypted or may hold sensitive values.
+    Redacted payloads by id, for those jobs of one name that are encrypted or may have sensitive arguments.
 
-    Any argument that this code does not know may be one.
+    Any argument that this process does not know may be sensitive.
     """
     may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
     is_task = registry.is_task(group[0].name)

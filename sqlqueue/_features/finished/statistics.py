@@ -136,7 +136,7 @@ def period_of(at: datetime) -> datetime:
 
 def write_tallies(connection: sa.Connection, tables: Tables, tallies: Mapping[tuple[str, str], Tally]) -> None:
     """
-    Add what a worker has counted, by queue and name.
+    Add a worker's run counts, by queue and job name, to the statistics tables.
     """
     at = read_clock(connection)
     _merge_into(connection, tables.history, at.replace(second=0, microsecond=0), ("queue",), tallies)

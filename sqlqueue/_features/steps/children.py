@@ -1,7 +1,7 @@
 """
 The children of a join.
 
-They are the members of a batch, and each has a row among its parent's steps, into which its end is written.
+They are the members of a batch, and each has a row among its parent's steps, which gets its result or error.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def insert_children(connection: sa.Connection, tables: Tables, join: Step, names
 
 def read_children(connection: sa.Connection, tables: Tables, job_id: int, batch: int) -> Sequence[Any]:
     """
-    The `name`, `state`, `result` and `error` of each child, in the order given.
+    The `name`, `state`, `result` and `error` of a join's children, in the join's order.
     """
     steps = tables.steps.c
     query = sa.select(steps.name, steps.state, steps.result, steps.error).order_by(steps.member)
@@ -69,7 +69,7 @@ def read_children(connection: sa.Connection, tables: Tables, job_id: int, batch:
 
 def record_children(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> None:
     """
-    Write the results of children that end, or why they have none. A failed child that is retried may overwrite that.
+    Store the results of a join's children that end, or why they have none. A failed child's retry may overwrite that.
     """
     if not (endings and has_v4(connection, tables)):
         return

@@ -19,7 +19,7 @@ __all__ = ["joins_of", "queued_below", "queued_descendants", "read_level"]
 
 class Level(NamedTuple):
     """
-    What some batches contain.
+    The direct contents of some batches.
     """
 
     queued: dict[int, int]
@@ -48,7 +48,7 @@ def queued_below(connection: sa.Connection, tables: Tables, batches: Collection[
 
 def read_level(connection: sa.Connection, tables: Tables, batches: Collection[int]) -> Level:
     """
-    Reads the whole jobs table, which has no index on `batch_id`. It takes no locks.
+    Read these batches' queued members and the batches below, without locks. Scans all jobs: `batch_id` has no index.
     """
     queued: dict[int, int] = {}
     below: set[int] = set()
@@ -73,7 +73,7 @@ def joins_of(connection: sa.Connection, tables: Tables, job_ids: Sequence[int]) 
 
 def _members(tables: Tables, batches: Sequence[int]) -> sa.Executable:
     """
-    The members that are queued or may have children. One statement sees a job that is moving between two tables.
+    A query for the members that are queued or may have children. As one statement, it sees jobs that change tables.
     """
     jobs = tables.jobs.c
     queued = sa.select(jobs.id, jobs.batch_id.label("queued_in")).where(jobs.batch_id.in_(batches))

@@ -1,8 +1,7 @@
 """
-Stores finished steps and updates their jobs with one statement, where the database `writes_two_tables`.
+Stores finished steps and updates their jobs with one statement, on databases where one can write two tables.
 
-Nothing is written for a job that is not its delivery's any more, or whose first step has to be noted among other
-headers.
+Nothing is written for a stale delivery, or for the first step of a job that already has other headers.
 """
 
 from __future__ import annotations

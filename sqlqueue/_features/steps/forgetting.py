@@ -1,5 +1,5 @@
 """
-The steps that the retry of a failed job forgets.
+Deletes stored steps when a failed job is retried.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ class StepRow(NamedTuple):
     @property
     def is_final(self) -> bool:
         """
-        A signal's timeout cannot be forgotten, because a sender may have been told `late`.
+        Whether this is a signal's timeout, which a retry must keep: a sender may have been told `late`.
         """
         return self.kind == Kind.SIGNAL and self.state == TIMED_OUT
 
 
 def read_rows(connection: sa.Connection, tables: Tables, job_id: int) -> list[StepRow]:
     """
-    The rows of a job in the order in which they began.
+    A job's steps, waits and children, in the order in which they began.
     """
     steps = tables.steps.c
     query = sa.select(*steps["name", "id", "kind", "state", "batch_id", "ended_at"]).where(steps.job_id == job_id)
@@ -74,7 +74,7 @@ def rows_from(rows: Sequence[StepRow], name: str) -> list[StepRow]:
 
 def forget_steps(connection: sa.Connection, tables: Tables, job_id: int, rows: Sequence[StepRow]) -> None:
     """
-    Forget steps of a failed job that this transaction has locked. The values that they had taken return to the job.
+    Delete steps of a failed job that this transaction has locked. Signal and mailbox values stay for its next run.
     """
     delete_by_keys(connection, tables.steps, [row.id for row in rows if not (row.has_taken_value or row.is_final)])
     open_waits = {(row.name, job_id) for row in rows if row.kind == Kind.SIGNAL and row.state == WAITING}

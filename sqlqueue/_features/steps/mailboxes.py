@@ -44,7 +44,7 @@ def kind_of_row(key: str) -> str:
 
 def post_value(connection: sa.Connection, tables: Tables, name: str, value: str, keep: float) -> int | None:
     """
-    Add a value in the caller's transaction. Returns the job that may have to be woken.
+    Add a value to a mailbox in the caller's transaction. Returns the job that may have to be woken.
 
     Raises:
         StepError: a signal has this key.
@@ -62,10 +62,10 @@ def post_value(connection: sa.Connection, tables: Tables, name: str, value: str,
 
 def take_value(connection: sa.Connection, tables: Tables, name: str, job_id: int) -> str | None:
     """
-    Remove the oldest value and return it. If there is none, record that the job waits.
+    Remove and return a mailbox's oldest value. If there is none, record that the job waits.
 
     Raises:
-        KeyIsLocked: it is not known yet whether there is one.
+        KeyIsLocked: a sender's open transaction has locked the mailbox.
         StepError: the mailbox is not free for this job.
     """
     key = mailbox_key(name)
@@ -103,7 +103,7 @@ def _take_oldest(connection: sa.Connection, tables: Tables, head_key: str, job_i
 
 def _update_head(connection: sa.Connection, tables: Tables, key: str, keep: float, **values: Any) -> None:
     """
-    Change the head. It never expires before any of its values, because the numbers would start over.
+    Update the row that numbers a mailbox's values. It never expires before them, or the numbers would start over.
     """
     signals = tables.signals.c
     end = after(microseconds(keep))
@@ -113,7 +113,7 @@ def _update_head(connection: sa.Connection, tables: Tables, key: str, keep: floa
 
 def _hand_over(connection: sa.Connection, tables: Tables, head_key: str, job_id: int) -> None:
     """
-    Give the values that have not expired to a job.
+    Assign a mailbox's unexpired values to a job.
     """
     signals = tables.signals.c
     query = sa.select(signals.key).where(_is_value_of(tables, head_key), is_in_force(tables))
@@ -133,7 +133,8 @@ def _refuse_second_receiver(
     connection: sa.Connection, tables: Tables, name: str, owner: int | None, job_id: int
 ) -> None:
     """
-    A queued job passes its mailbox on only to a newer job, such as its successor, and only if it does not wait for it.
+    Raise unless this job may take a mailbox over. A receiver that is still queued passes it on only to a newer job,
+    such as the next of its order key, and only while not waiting for a value.
     """
     if owner is None or connection.scalar(sa.select(tables.jobs.c.id).where(tables.jobs.c.id == owner)) is None:
         return

@@ -176,7 +176,7 @@ def step_of(row: sa.Row[Any]) -> Step:
 
 def _split_result(stored: str | None) -> tuple[str | None, int | None]:
     """
-    The `result` and `called` of a `Step.stored_result`.
+    Split a step's stored result into the result and the checksum of what it called.
     """
     if stored is None or (found := CALLED.match(stored)) is None:
         return stored, None
@@ -185,9 +185,9 @@ def _split_result(stored: str | None) -> tuple[str | None, int | None]:
 
 def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tuple[bool, bool, datetime]:
     """
-    Whether a failed job has this id, whether steps have it, and the current time.
+    Whether a failed job has this job id, whether stored steps have it, and the current time.
 
-    Ids start over when the jobs table is truncated.
+    They may be an earlier job's: ids start over when the jobs table is truncated.
     """
     failed = table_name(connection, tables.failed)
     steps = table_name(connection, tables.steps)
@@ -219,7 +219,7 @@ def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: St
 
 def replace_step(connection: sa.Connection, tables: Tables, job_id: int, step: Step) -> Step:
     """
-    `insert_step`, in place of any row of this kind and name. So it can be repeated after a COMMIT without an answer.
+    Store a step in place of any row of its kind and name, so it can be repeated if the reply to a COMMIT is lost.
     """
     steps = tables.steps.c
     query = sa.select(steps.id, steps.name)
@@ -263,9 +263,9 @@ def set_start(connection: sa.Connection, tables: Tables, step: Step) -> Step:
 
 def without_jobs(connection: sa.Connection, tables: Tables, job_ids: Collection[int]) -> set[int]:
     """
-    Those of up to 500 ids that no queued, failed or kept job with steps has.
+    Those of up to 500 ids that belong to no queued, failed or kept job with steps.
 
-    One statement sees a job that is moving between two tables.
+    It is one statement, so it sees a job that changes tables.
     """
     return set(job_ids) - set(connection.scalars(_owners(tables), {"ids": sorted(job_ids)}))
 

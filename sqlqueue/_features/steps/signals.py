@@ -69,7 +69,7 @@ USE_A_MAILBOX = "to use a key more than once, call context.receive() and queue.p
 
 class KeyIsLocked(Exception):
     """
-    The open transaction of a sender holds the key. The caller has to roll back.
+    A sender's open transaction has locked the signal or mailbox. The caller has to roll back.
     """
 
 
@@ -107,7 +107,7 @@ def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: in
     """
     Take the signal and return its value. If it is not there, record that the job waits, or that it has timed out.
 
-    The job takes over the key of a cancelled job, unless that has taken its signal or timed out.
+    The job takes over a cancelled job's signal key, unless the cancelled job has taken the signal or timed out.
 
     Raises:
         KeyIsLocked: it is not known yet whether the signal is there.
@@ -142,8 +142,8 @@ def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: in
 
 def lock_waits(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> dict[tuple[str, int], str]:
     """
-    Lock the keys of jobs that are being suspended. Returns their states by key and job, without the keys that others
-    have locked.
+    Lock the signals and mailboxes that jobs are being suspended for. Returns their states by key and job id, except for
+    those locked elsewhere.
     """
     rows = _lock_free_rows(connection, tables, keys)
     # A sender that cannot see the suspension must not miss it. This write conflicts with the sender's if that has an
@@ -155,7 +155,7 @@ def lock_waits(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -
 
 def forget_waits(connection: sa.Connection, tables: Tables, waits: Collection[tuple[str, int]]) -> None:
     """
-    Free the keys that these jobs were still waiting for when they ended. A key that is locked expires by itself.
+    Free the signal keys that these jobs were still waiting for when they ended. A key that is locked expires by itself.
     """
     rows = _lock_free_rows(connection, tables, [signal_key(name) for name, _ in waits])
     unanswered = [row.key for row in rows if row.state == WAITING and (read_name(row.name), row.job_id) in waits]
@@ -164,7 +164,7 @@ def forget_waits(connection: sa.Connection, tables: Tables, waits: Collection[tu
 
 def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
     """
-    Delete those of up to 500 keys that have expired and whose jobs are gone. Returns how many.
+    Delete those of up to 500 signals that have expired and whose jobs are gone. Returns how many.
     """
     expired = [row for row in _lock_free_rows(connection, tables, keys) if row.is_expired]
     living = _living(connection, tables, [row.job_id for row in expired])
@@ -175,7 +175,7 @@ def delete_expired_signals(connection: sa.Connection, tables: Tables, keys: Sequ
 
 def is_in_force(tables: Tables) -> sa.ColumnElement[bool]:
     """
-    Whether a key has not expired. Answers must not depend on when a worker last pruned.
+    The condition that a signal has not expired, or its job exists. No result may depend on when a worker last swept.
     """
     signals = tables.signals.c
     job_exists = [sa.exists().where(table.c.id == signals.job_id) for table in (tables.jobs, tables.failed)]
@@ -199,7 +199,7 @@ def mailbox_key(name: str) -> str:
 
 def lock_row(connection: sa.Connection, tables: Tables, key: str, name: str) -> sa.Row[Any]:
     """
-    Lock a key for a sender. A row that was not there comes back as expired.
+    Lock a signal's or mailbox's row for a sender. A missing row is inserted as expired.
     """
     (row,) = lock_or_insert(connection, tables.signals, _locking_one(tables), [_free_row(key, name)], exist=False)
     return row
@@ -207,10 +207,10 @@ def lock_row(connection: sa.Connection, tables: Tables, key: str, name: str) -> 
 
 def lock_at_once(connection: sa.Connection, tables: Tables, key: str, name: str) -> sa.Row[Any]:
     """
-    `lock_row` for a worker.
+    Lock or insert a signal's or mailbox's row for a worker, without waiting.
 
     Raises:
-        KeyIsLocked: it would have to wait.
+        KeyIsLocked: the row is locked elsewhere.
     """
     database = database_of(connection.dialect)
     rows = _lock_free_rows(connection, tables, [key])
@@ -286,7 +286,7 @@ def _sending(tables: Tables) -> sa.Update:
 @built_once
 def _touching(tables: Tables) -> sa.Update:
     """
-    Postpone a key's expiry by a second. Galera replicates neither locks nor an UPDATE that leaves the row as it is.
+    An UPDATE that delays a signal's expiry by 1 s. Galera replicates neither locks nor an UPDATE that changes nothing.
     """
     signals = tables.signals.c
     later = before(signals.expires_at, microseconds(-1))

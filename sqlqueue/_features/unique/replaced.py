@@ -1,5 +1,5 @@
 """
-Finds the jobs that a push would have replaced in place, had they not been leased. Their keys belong to other jobs.
+Finds the jobs that a push would have replaced in place, had they not been leased. Their unique keys have new owners.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ __all__ = ["lock_replaced"]
 
 class ReplacedJobs(NamedTuple):
     replacements: Mapping[int, int]
-    """Their ids, by the ids of the old jobs."""
+    """The new jobs' ids, by the old jobs' ids."""
     undecided: Set[int]
     """The jobs whose keys another transaction is changing. It may be replacing them, or deleting their replacements."""
 
 
 def lock_replaced(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> ReplacedJobs:
     """
-    Find out which of these locked jobs have been replaced, and lock their keys so that the answer stays true.
+    Find which of these locked jobs a push has replaced, and lock their unique keys so that this cannot change.
     """
     database = database_of(connection.dialect)
     rows = connection.execute(_replaceable(tables, database), {"ids": ids}).all() if ids else []

@@ -1,8 +1,8 @@
 """
 Unique keys: which job holds one, and how it is taken, transferred and freed.
 
-Each key is a row of its own, with the id of its job. A push changes it in the caller's transaction, a settlement in one
-of ours.
+Each key is a row of its own, with the id of its job. A push changes it in the caller's transaction, a settlement in the
+worker's.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _held_back: WeakKeyDictionary[sa.RootTransaction, set[int]] = WeakKeyDictionary(
 @dataclass(frozen=True, slots=True)
 class KeyPolicy:
     """
-    How long a job holds its key, and what a push does that finds it taken.
+    How long a job owns its unique key, and what a push does if the key is taken.
     """
 
     until_started: bool = False
@@ -76,20 +76,20 @@ class KeyPolicy:
 
     def locks_exclusively(self, connection: sa.Connection) -> bool:
         """
-        Whether a push writes the key's row although it is taken. Two that both had a shared lock would deadlock.
+        Whether a push writes the row of a taken key, so needs an exclusive lock. Two with shared locks would deadlock.
         """
         return self.replaces or (self.until_started and database_of(connection.dialect).has_local_locks(connection))
 
     @property
     def mark(self) -> str | None:
         """
-        The value of the column `owner`.
+        What the keys table's `owner` column stores: a flag for `unique_until="started"`.
         """
         return UNTIL_STARTED if self.until_started else None
 
     def expiry(self, pushed_at: datetime | None) -> datetime | None:
         """
-        The value of the column `expires_at`.
+        When the key's `unique_for` ends, or None without one.
         """
         if pushed_at is None or self.kept_for is None:
             return None
@@ -97,7 +97,7 @@ class KeyPolicy:
 
     def values(self) -> dict[str, Any]:
         """
-        The parameters of `policy_columns`.
+        The bind parameters that write this policy into the key's row.
         """
         return {"owner": self.mark} | ({} if self.kept_for is None else {"kept_for": self.kept_for})
 
@@ -105,9 +105,9 @@ class KeyPolicy:
 @dataclass(frozen=True, slots=True)
 class KeyOwner:
     """
-    The owner of a key, as the key's row says.
+    The owner of a unique key, as its row says.
 
-    If it is neither present nor kept, the key has been taken for the caller's job.
+    If neither `present` nor `kept` is set, the key has been taken for the caller's job.
     """
 
     key: str
@@ -137,7 +137,7 @@ def reserve_keys(
     locks_taken: bool = False,
 ) -> set[str]:
     """
-    `find_owner` for many keys, in sorted order to avoid deadlocks. Returns those that were free.
+    Take the free ones among many unique keys, in sorted order to avoid deadlocks, and return them.
 
     Args:
         one_by_one: do not insert the new keys first, which would take them before existing ones that sort earlier.
@@ -158,11 +158,10 @@ def reserve_keys(
 
 def find_owner(connection: sa.Connection, tables: Tables, key: str, *, exclusive: bool) -> KeyOwner:
     """
-    Take a key if it is free, and return its owner.
+    Take a unique key if it is free, and return its owner.
 
     Args:
-        exclusive: lock the row of the key until the transaction ends, so that no settlement and no other push changes
-            it.
+        exclusive: lock the key's row until the transaction ends, against settlements and other pushes.
     """
     with key_mutex_for(connection, tables.keys) as mutex:
         return _take_key(connection, tables, key, mutex, exclusive=exclusive)
@@ -190,7 +189,7 @@ def _take_key(connection: sa.Connection, tables: Tables, key: str, mutex: KeyMut
 
 def take_over(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> bool:
     """
-    Take a key from its owner, for `own_keys`. Returns False if it has another owner by now.
+    Clear a unique key's owner, so that `own_keys` can write a new one. Returns False if the owner has changed.
 
     That cannot happen to an owner past its deadline, whose key `find_owner` has locked.
     """
@@ -199,8 +198,8 @@ def take_over(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> boo
 
 def _hold_back(connection: sa.Connection, tables: Tables, owner: KeyOwner) -> None:
     """
-    On Galera, keep a job from starting on another node before the transaction of its duplicate commits, or else fail
-    that one.
+    On Galera, write a key's row so that its owner cannot start on another node before this duplicate push commits. If
+    it does start, the push's transaction fails.
     """
     assert owner.job_id is not None
     database_of(connection.dialect).replicate_locks(connection, tables.keys, [owner.key])
@@ -213,7 +212,7 @@ def _held_back_by(connection: sa.Connection) -> set[int]:
 
 def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
     """
-    Return a key to a retried job, if `unique_for` has kept it for that job or its holder is past its deadline.
+    Give a unique key back to a retried job, if `unique_for` has kept it for that job or its owner is past its deadline.
 
     Call it after `reserve_keys`.
     """
@@ -239,7 +238,7 @@ def _take_from_overdue(connection: sa.Connection, tables: Tables, key: str, job_
 
 def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int | None, KeyPolicy]]) -> None:
     """
-    Write the ids of new jobs into the keys that were taken for them.
+    Write the ids of new jobs into the unique keys that were taken for them.
 
     A push calls it after the INSERT of the jobs. If that fails and the caller commits all the same, the keys count as
     free.
@@ -262,7 +261,7 @@ def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[s
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
     """
-    Transfer a locked key to another job, or change how its owner holds it. This does not restart `unique_for`.
+    Transfer a locked key to another job, or change its owner's `unique_until`. This does not restart `unique_for`.
     """
     values = {"taken": owner.key, "old": owner.job_id, "id": job_id, "owner": policy.mark}
     connection.execute(_transferring(tables), values)
@@ -270,7 +269,7 @@ def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job
 
 def policy_columns(tables: Tables, keeps: bool) -> dict[str, sa.ColumnElement[Any]]:
     """
-    The columns of a key's row that follow from the policy.
+    SQL values for the columns of a key's row that store `unique_until` and `unique_for`.
     """
     ends = after(sa.bindparam("kept_for")) if keeps else sa.null()
     return {"owner": sa.bindparam("owner", type_=tables.keys.c.owner.type), "expires_at": ends}
@@ -288,7 +287,7 @@ def taken_among(connection: sa.Connection, tables: Tables, keys: Collection[str]
 
 def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
     """
-    Like `taken_among`, but also sees commits that are newer than the caller's snapshot. Locks and writes no key.
+    Those of the unique keys that are taken, even by commits newer than the caller's snapshot. Locks and writes no key.
     """
     if keys and misses_commits(connection):
         return read_fresh(connection, lambda other: taken_among(other, tables, keys)) or set()
@@ -297,7 +296,7 @@ def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str
 
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
     """
-    Take a key that no job holds, for a time or for ever. Returns False if it is taken already.
+    Take a key for `Queue.once`, for a time or for ever. Returns False if it is taken already.
     """
     database = database_of(connection.dialect)
     ends = None if kept_for is None else after(kept_for)
@@ -343,8 +342,7 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, exclusive: bo
 
 def _read_locked(connection: sa.Connection, tables: Tables, key: str, exclusive: bool) -> KeyOwner | None:
     """
-    Read the key's row as it is now, and find out whether its job exists although the transaction's snapshot may be
-    older than both.
+    Lock and read a unique key's row, and find out whether its job exists, even if the snapshot predates both.
 
     A job is written with its key. If the snapshot shows the key with this id and no job, the job is gone. If it does
     not show that key, the job came later and exists.
@@ -381,7 +379,7 @@ def _is_still_overdue(connection: sa.Connection, tables: Tables, key: str, job_i
 
 def is_overdue(tables: Tables) -> sa.ColumnElement[bool]:
     """
-    Whether a job has missed its deadline before it started. It then loses its key.
+    Whether a job has missed its deadline before it started. It then loses its unique key.
     """
     deadline = tables.jobs.c.deadline
     return sa.and_(deadline.is_not(None), deadline <= now(), is_unstarted(tables.jobs))

@@ -33,7 +33,7 @@ __all__ = ["Admission", "Flushed"]
 
 class Flushed(NamedTuple):
     """
-    What the gates leave to do after the commit.
+    The jobs that admission has unparked, and the wakeups and timers left for after the commit.
     """
 
     unparked: Sequence[sa.Row[Any]] = ()
@@ -55,8 +55,8 @@ class Admission:
     deadlock.
 
     Args:
-        locked: pass it if the transaction runs in `locked.write`. Then locked keys are not handed on, and the caller
-            has to leave out their jobs.
+        locked: the keys that are locked elsewhere, if the transaction runs in `locked.write`. Their waiters are not
+            woken, and the caller has to leave out their jobs.
         watch: the worker's watch for old snapshots. Without it, keys that are in the journal return to their rows.
         timer_set: the worker's throttle timers. Without it, no waiter of a throttle is woken.
         grace: for how long expired leases and holds keep their slots and turns.
@@ -101,7 +101,7 @@ class Admission:
 
     def settled(self, delivery: Delivery, *, stays: bool) -> None:
         """
-        A delivery has ended, and its own worker says so. If it has keys and a lead, its series has ended too.
+        Tell the gates that a worker has settled its delivery. If that has gate keys and a lead, its series ends too.
         """
         for kind in dict(keys_of(delivery)):
             self._settled |= {(delivery.id, delivery.token), (delivery.lead or delivery.id, delivery.token)}
@@ -109,32 +109,32 @@ class Admission:
 
     def removed(self, ending: Ending) -> None:
         """
-        A job has left the table without a settlement.
+        Tell the gates that a job was removed without a settlement.
         """
         self.recheck([(kind, key) for kind in GATES for key in self._gate(kind).remove(ending)])
 
     def replaced_jobs_ended(self, ids: Iterable[int]) -> None:
         """
-        These jobs have ended, and their unique keys may have gone to other jobs that wait for that.
+        Note that these jobs have ended, so that `flush` wakes any jobs that replace them.
         """
         self.recheck([(REPLACED, str(id)) for id in ids])
 
     def tick(self, keys: Iterable[str], free_slots: int) -> None:
         """
-        Wake the next waiters of these throttles, whose timers have fired. See `Tick` for `free_slots`.
+        Wake the next waiters of these throttles, whose timers have fired. `Tick` explains `free_slots`.
         """
         self._throttles.tick(free_slots)
         self.recheck([(Throttles.kind, key) for key in keys])
 
     def retried(self, row: sa.Row[Any]) -> None:
         """
-        A failed job has come back into the table under its old id.
+        Tell the gates that a failed job is queued again under its old id.
         """
         self.recheck([(kind, key) for kind in GATES for key in self._gate(kind).restore(row)])
 
     def recheck(self, keys: Iterable[Key]) -> None:
         """
-        These keys may have room. That is always safe: the tables decide.
+        Have these gate keys checked for room. That is always safe, as their rows decide.
         """
         for key in keys:
             self._rows_exist = False
@@ -142,8 +142,7 @@ class Admission:
 
     def lock(self, claimed: Sequence[Delivery] = (), *, only: str | None = None) -> None:
         """
-        Lock the keys of these jobs, and all keys that may have got room since the last call, or `only` those of one
-        kind.
+        Lock these jobs' gate keys, and those that may have got room since the last call (`only`: of that kind).
         """
         later = {key for key in self._left if key[0] != only} if only else set()
         left = self._left - later - self.locked_keys
@@ -185,7 +184,7 @@ class Admission:
 
     def pass_on_slots(self, woken_for: Iterable[str | None]) -> None:
         """
-        Jobs that were woken for these keys have to wait for something else, so the next waiters get their slots.
+        Offer the slots of these limits to the next waiters, as the jobs woken for them must wait for something else.
         """
         self.recheck([(LIMIT, key) for key in woken_for if is_limit(key)])
 
@@ -196,7 +195,7 @@ class Admission:
         self, by_limits: Iterable[tuple[Delivery, Limit]], by_throttles: Sequence[tuple[Delivery, Throttle]]
     ) -> None:
         """
-        Park jobs that were refused when they started. Those of limits are parked only if these are still full.
+        Park jobs that a throttle or a limit refused at their start. For a limit, only if it is still full.
 
         Args:
             by_throttles: jobs that still have their leases. Check `may_park` first.
@@ -233,7 +232,7 @@ class Admission:
 
     def successors(self) -> list[int]:
         """
-        The jobs for which there is room now. The caller may lease them, and then has to call `leased`.
+        The ids of the waiters that may run now. The caller may lease them, and then has to call `leased`.
         """
         self.lock()
         return sorted({id for gate in self._gates.values() for id in gate.successors()})
@@ -243,7 +242,7 @@ class Admission:
 
     def flush(self, *, is_repair: bool = False, notifies: bool = True) -> Flushed:
         """
-        Write everything.
+        Unpark the successors, park the blocked jobs, and write the gates' rows.
 
         Args:
             notifies: wake other workers for the jobs that are unparked.

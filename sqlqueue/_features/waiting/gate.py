@@ -40,7 +40,7 @@ def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
 
 def lines_of(deliveries: Iterable[Delivery]) -> dict[int, Key]:
     """
-    By job id, the key of each job that must not overtake the earlier jobs of that key.
+    The order key of each job that has one, by id. It must not overtake that key's earlier jobs.
     """
     return {job.id: (TURN, job.ordered_by) for job in deliveries if job.ordered_by is not None}
 
@@ -57,7 +57,7 @@ class Blocker(NamedTuple):
 
 class Gate(ABC):
     """
-    The keys of one kind that one transaction has locked.
+    One kind of gate in one transaction, with the keys it has locked.
 
     `Admission` calls these methods in the order in which they stand here.
 
@@ -77,27 +77,27 @@ class Gate(ABC):
 
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
         """
-        A run that held keys of this kind has ended, and its job stays in the table or not. Returns the keys that may
-        have room now.
+        Note the end of a run that held keys of this gate. `stays` is whether its job stays in the jobs table. Returns
+        the keys that may have room now.
         """
         return ()
 
     @abstractmethod
     def remove(self, ending: Ending) -> Iterable[str]:
         """
-        A job has left the table without a settlement. Returns the keys that may have room now.
+        Note that a job was removed without a settlement. Returns the keys that may have room now.
         """
 
     def restore(self, row: sa.Row[Any]) -> Iterable[str]:
         """
-        A failed job has come back under its old id. Returns the keys that have to be locked for that.
+        Note that a failed job is queued again under its old id. Returns the keys to lock for that.
         """
         return ()
 
     @abstractmethod
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         """
-        Lock keys in sorted order, and free what jobs that are gone still hold.
+        Lock keys in sorted order, and free the turns or slots of jobs that are gone.
 
         Args:
             claimed: jobs that want to run. They may have keys of other kinds only.
@@ -114,7 +114,7 @@ class Gate(ABC):
 
     def admit(self, delivery: Delivery) -> None:  # noqa: B027 (a gate may have nothing to write)
         """
-        No gate blocks this job, and it is going to run.
+        Record that this job, which no gate blocks, is going to run.
         """
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
@@ -127,24 +127,23 @@ class Gate(ABC):
 
     def block_backlog(self) -> int:
         """
-        Add unclaimed jobs to `blocked` that would be blocked too, if that is known without reading them. Returns how
-        many.
+        Mark unclaimed jobs for parking, if it is known without reading them that they are blocked. Returns how many.
         """
         return 0
 
     @abstractmethod
     def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         """
-        The jobs that may be parked and for which there is room, with their keys.
+        The ids of the jobs to wake because there is room, with their keys. Not all need be parked.
         """
 
     @abstractmethod
     def flush(self, woken: Set[int]) -> None:
         """
-        Write the keys. `woken` are the successors that were leased or unparked.
+        Write the locked keys' rows. `woken` are the successors that were leased or unparked.
 
-        Call `replicate_locks` for the keys at which jobs were parked. Otherwise another node could meanwhile record
-        that no job waits there, and neither a settlement nor `stalls` would find them.
+        Call `replicate_locks` for the keys at which jobs were parked. Otherwise another Galera node could record that
+        no job waits there, and neither a settlement nor `stalls` would find the jobs.
         """
 
     # --- without locks
@@ -175,7 +174,7 @@ class Gate(ABC):
         """
         The keys that need a repair, each with a number that changes when it makes progress.
 
-        Keys with `holds` need none.
+        A key that one of the `holds` keeps needs none.
         """
 
     @staticmethod
@@ -188,5 +187,5 @@ class Gate(ABC):
     @abstractmethod
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         """
-        Why the job of this row waits here, if it does.
+        Why this row's job waits at this gate, if it does.
         """

@@ -1,5 +1,5 @@
 """
-The kinds of gates, and the questions that are put to all of them without a lock.
+The kinds of gates, and the lock-free queries across all of them.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def open_gate(
     grace: Grace = cautious_grace,
 ) -> Gate:
     """
-    Build a gate for one transaction, from those parts of a worker that its kind needs. `Admission` describes them.
+    Build the gate of this kind for one transaction. `Admission` describes the optional arguments.
     """
     if kind == Replacements.kind:
         return Replacements(connection, tables, grace)
@@ -71,7 +71,7 @@ def stalled_keys(
     grace: Grace,
 ) -> dict[Key, int]:
     """
-    The `stalls` of the gates that are in use. `in_use` has one flag for each of `GATES`.
+    The stalled keys, each with a number that shows progress. `in_use` says which of `GATES` to search.
     """
     used = [kind for kind, is_used in zip(GATES, in_use, strict=True) if is_used]
     gates = [open_gate(kind, connection, tables, watch, timer_set, grace=grace) for kind in used]
@@ -82,7 +82,7 @@ def stalled_keys(
 
 def concerns_each_worker(kinds: Collection[str]) -> bool:
     """
-    Whether workers see different stalls in these kinds of gates. Their code and per-worker rates differ.
+    Whether workers may see different stalls in these kinds of gates, as each has its own code and per-worker rates.
     """
     return Throttles.kind in kinds
 
@@ -101,7 +101,7 @@ def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> Ri
 
 def is_awaited(holder: object) -> bool:
     """
-    Whether this is what a job waits for, and not the name of a worker. Both are stored in one column.
+    Whether `holder` names what a job waits for, and not a worker. Both are stored in one column.
     """
     return is_limit(holder) or KeyKind.WAITING_LIST.matches(str(holder)) or wait_reason(holder) is not None
 

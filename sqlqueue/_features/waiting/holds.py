@@ -52,7 +52,7 @@ def current_holds(connection: sa.Connection, tables: Tables, grace: Grace) -> se
 
 def delete_expired_holds(connection: sa.Connection, tables: Tables, grace: Grace) -> None:
     """
-    Delete the holds that have expired, except for the journal's barrier, which a worker may be renewing at this moment.
+    Delete expired holds, except those that keep release 0.3 off forwarded rows: a worker may be renewing them.
     """
     holds = _seconds_left(connection, tables, grace)
     expired = [(id, token) for (id, token), left in holds.items() if left <= 0 and token != OWNER]

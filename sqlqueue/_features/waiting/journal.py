@@ -41,7 +41,7 @@ KEPT_FOR = timedelta(days=1)  # how long an entry stays if nobody deletes it
 
 class Entry(NamedTuple):
     """
-    The value of a forwarded row, under that row's key. It is empty and infinitely old if the journal has none.
+    The current state of a forwarded row, with that row's key. Empty and infinitely old if the journal has none.
     """
 
     key: str
@@ -133,7 +133,7 @@ def has_prefix(tables: Tables, prefix: sa.ColumnElement[str]) -> sa.ColumnElemen
 
 def lease_runs(tables: Tables, slot: sa.FromClause) -> sa.Label[bool]:
     """
-    Whether the lease in a row of the table of keys has time left. NULL if its job has been settled or claimed again.
+    SQL for whether the lease that holds a limit's slot has time left. NULL if its job was settled or claimed again.
     """
     jobs = tables.jobs.c
     is_holder = (jobs.id == slot.c.job_id, fence(tables.jobs, slot.c.owner))

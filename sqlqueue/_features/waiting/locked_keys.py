@@ -1,8 +1,7 @@
 """
 Order keys, limits and batches whose rows another transaction holds for long, such as that of a worker that was cut off.
 
-Claims and settlements leave such a key alone, so that only its own jobs wait. The repair wakes them when it is free
-again.
+Claims and settlements leave such a key alone, so that only its own jobs wait. The repair wakes them once it is free.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ _may_wait = ContextVar("sqlqueue_may_wait", default=True)
 
 class _Blocked(Exception):
     """
-    Ends a transaction that has met a locked key. Not a database error, after which it would be repeated as it is.
+    Aborts a transaction that has met a locked gate key or batch. A database error would repeat it unchanged.
     """
 
     def __init__(self, keys: set[Key], error: DBAPIError) -> None:
@@ -52,7 +51,7 @@ class _Blocked(Exception):
 
 class LockedKeys:
     """
-    The locked keys that one consumer knows. It costs no statement until a lock has timed out.
+    The gate keys and batches that a consumer has found locked elsewhere. Costs no statement until a lock times out.
     """
 
     def __init__(self, database: QueueDatabase, clock: Callable[[], float]) -> None:
@@ -68,9 +67,9 @@ class LockedKeys:
 
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
-        Run a transaction that locks keys inside `locking`.
+        Run a transaction that locks gate keys or batches with `self.locking`.
 
-        If one of them is locked, run it again, so that it can leave that one out.
+        If one is locked elsewhere, remember it and repeat the transaction, which can then leave it out.
         """
         if self.keys:
             self.recheck()
@@ -97,7 +96,7 @@ class LockedKeys:
     @contextmanager
     def locking(self, connection: sa.Connection, kind: str, keys: Collection[Any]) -> Iterator[None]:
         """
-        The block locks these keys, in a transaction of `write`.
+        Wrap the code that locks these keys, so that `write` learns of a lock timeout.
         """
         try:
             with nullcontext() if _may_wait.get() else self._at_once(connection, kind, keys):
@@ -120,7 +119,7 @@ class LockedKeys:
 
     def _narrow(self, groups: deque[list[Key]]) -> deque[list[Key]]:
         """
-        Bisect, and return what may be locked.
+        Bisect groups of keys, and return those that may be locked elsewhere.
 
         A row that another transaction has inserted is invisible, so only a try to lock it can tell.
         """

@@ -37,7 +37,7 @@ class SnapshotWatch:
     """
     What one worker knows about old snapshots.
 
-    Unless the worker calls `sample` regularly, it restores each forwarded row that it locks.
+    Unless the worker calls `sample` regularly, it takes each key that it locks out of the journal.
     """
 
     def __init__(self) -> None:
@@ -97,7 +97,7 @@ class SnapshotWatch:
 
     def _raise_horizon(self, write: Run, tables: Tables) -> None:
         """
-        Raise the id below which all jobs are known to be committed, once the writers at its claim have ended.
+        Advance `horizon`, below which all job ids are committed, to a claimed id once the writers of that time end.
 
         A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to a
         transaction that is writing now.

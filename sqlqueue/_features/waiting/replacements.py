@@ -2,7 +2,7 @@
 A job that has replaced a started one waits until that has ended. Otherwise the old data could be written last.
 
 The push cannot park it, because a worker of release 0.5 would not wake it. It names the old job in a header, and the
-claim parks it. The end of a job whose unique key has gone to another one wakes that.
+claim parks it. When the old job ends, it wakes the new owner of its unique key.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ REPLACED = "replaced"
 
 class Replacements(Gate):
     """
-    Parks a job until those that it replaces have ended. The keys of this gate are their ids, as strings.
+    Parks a job until the jobs that it replaces have ended. The keys of this gate are their ids, as strings.
 
     A suspended job holds up no other, as it may wait for days. Nor does one that waits for its turn, which the new job
     may have.

@@ -1,8 +1,8 @@
 """
 The jobs that are parked for a limit or in a waiting list, and which of them are next: by priority, then by id.
 
-A limit that fair keys share serves them round-robin. Nothing is stored for that: a slot goes to the key after the one
-that has left it.
+A limit that fair keys share serves them round-robin. Nothing is stored for that: a freed slot goes to the fair key
+after that of its last job.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def read_waiters(
     """
     The first waiters of a limit from this rank on.
 
-    `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
+    Each row's `waits_for` is the limit that its job is really parked for: the job may be replaced or deleted.
     """
     prefix = limit + part
     after = after or f"{prefix}{max(floor - 1, 0):020d}"
@@ -85,7 +85,7 @@ def first_waiters(
     part: str = WAITERS,
 ) -> tuple[list[sa.Row[Any]], list[str]]:
     """
-    The first waiters whose jobs are still parked for this limit, and the keys of the other rows that were read.
+    The first waiters whose jobs are still parked for this limit, and the keys of the outdated rows that were read.
     """
     found: list[sa.Row[Any]] = []
     stale = []
@@ -135,13 +135,13 @@ def waiters_round_robin(
     keyless: Sequence[int] = (),
 ) -> tuple[list[int], str]:
     """
-    Choose as many waiters of a lane as there are in `oldest`. Returns them, and the fair key that was served last.
+    Choose as many waiters of a lane as `oldest` has, round-robin by fair key. Returns them and the key served last.
 
     Args:
         last_served: the fair key after which to begin.
         keyless: waiters without a key that are served like one more fair key.
-        oldest: the first waiters, all of that priority. One without a key or of another queue is served once in each
-            cycle.
+        oldest: the first waiters, all of the lane's priority. One without a fair key or of another queue is served once
+            in each cycle.
     """
     jobs = tables.jobs.c
     low, high = key_range(*lane)

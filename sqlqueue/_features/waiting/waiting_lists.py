@@ -31,10 +31,10 @@ HAS_WAITING = "has-waiting"
 
 class WaitingLists:
     """
-    The lists that one transaction has locked. The name of a list is also what its jobs are parked for.
+    The waiting lists that one transaction has locked. The name of a list is also what its jobs are parked for.
 
     The lock row of a limit also counts its slots, so `Limits` decides what that row holds and when it ends. It calls
-    the steps of `lock` and `flush` itself.
+    the parts of `lock` and `flush` itself.
     """
 
     def __init__(self, connection: sa.Connection, tables: Tables) -> None:
@@ -59,7 +59,7 @@ class WaitingLists:
 
     def lock_or_insert(self, rows: list[dict[str, Any]], *, exist: bool) -> Sequence[sa.Row[Any]]:
         """
-        Lock these lock rows. Returns their `key`, `size`, `owner` and `job_id`, and the time as `now`.
+        Lock or insert the lists' lock rows. Returns their `key`, `size`, `owner` and `job_id`, and the time as `now`.
         """
         locking = _locking(self._tables, self._database)
         return lock_or_insert(self._connection, self._tables.keys, locking, rows, exist=exist)
@@ -69,7 +69,7 @@ class WaitingLists:
 
     def add_keyless(self, name: str, job: Delivery) -> None:
         """
-        Let `first_keyless` find a job that has been added.
+        Also list a new waiter among those without a fair key.
         """
         self._keyless[waiter_key(name, job.priority, job.id, KEYLESS)] = job.id
 
@@ -87,13 +87,13 @@ class WaitingLists:
 
     def first(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
         """
-        Like `read`, with `id`, `name` and `queue`. It reads one more waiter, so that `flush` knows whether any is left.
+        The first waiters, with their jobs' `id`, `name` and `queue`. Reads one more, so `flush` knows if any is left.
         """
         return self.read(name, count + 1, floor, with_names=True)[:count]
 
     def following(self, name: str, count: int, floor: int) -> Sequence[sa.Row[Any]]:
         """
-        The waiters behind those that were read, up to the first whose job is no longer parked here.
+        The waiters behind those read so far, up to the first whose job is no longer parked here.
         """
         head = self._heads.setdefault(name, {})
         after = max(head.values(), default=None)
@@ -107,7 +107,7 @@ class WaitingLists:
 
     def first_keyless(self, name: str, count: int, floor: int = 0) -> Sequence[sa.Row[Any]]:
         """
-        Like `first`, among the jobs of `add_keyless`.
+        The first waiters among those without a fair key.
         """
         connection = self._connection
         rows, stale = first_waiters(connection, self._tables, name, count, floor=floor, with_names=True, part=KEYLESS)
@@ -116,13 +116,13 @@ class WaitingLists:
 
     def offer(self, name: str, priorities: Mapping[int, int]) -> None:
         """
-        Name waiters that may be woken although they were not read: their priorities by their ids.
+        Register unread waiters that may be woken, so that their rows are deleted then. `priorities` is by job id.
         """
         self._heads[name].update({id: waiter_key(name, priority, id) for id, priority in priorities.items()})
 
     def floor(self, name: str, before: int) -> int:
         """
-        A rank below which no job waits, given the one that held before this transaction.
+        A rank below which no job waits, given the list's floor before this transaction.
         """
         read = [rank_of(key) for key in self._heads[name].values()] if name in self._heads else [before]
         return min([*read, *map(rank_of, self.added.get(name, ()))], default=before)

@@ -80,7 +80,7 @@ def mark_cancelled(connection: sa.Connection, tables: Tables, ids: Iterable[int]
 
 def mark_stopped(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
     """
-    Let the members that have not started be skipped.
+    Stop unfinished batches, so that members that have not started are skipped.
     """
     _update(connection, tables, ids, tables.batches.c.finished_at.is_(None), stopped_at=now())
 
@@ -91,7 +91,7 @@ def lift_stop(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> 
 
 def erase_success(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
     """
-    Erase what would follow the success of batches that can never succeed.
+    Erase `on_success` and the later links of batches that can never succeed.
     """
     _update(connection, tables, ids, on_success=None, chain=None)
 
@@ -100,7 +100,7 @@ def _update(
     connection: sa.Connection, tables: Tables, ids: Iterable[int], *where: sa.ColumnElement[bool], **values: Any
 ) -> set[int]:
     """
-    Change batches from the inside out. Returns those that matched.
+    Update batches, nested ones before their parents. Returns the ids that matched.
     """
     update = sa.update(tables.batches).where(tables.batches.c.id == sa.bindparam("batch"), *where).values(values)
     return {id for id in sorted(ids, reverse=True) if connection.execute(update, {"batch": id}).rowcount}

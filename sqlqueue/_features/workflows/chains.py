@@ -1,5 +1,5 @@
 """
-The rest of a chain, which is stored with its present link.
+The rest of a chain, which is stored in the row of its current link.
 """
 
 from __future__ import annotations

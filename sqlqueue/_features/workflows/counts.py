@@ -84,7 +84,7 @@ def unfolded_batches(connection: sa.Connection, tables: Tables) -> dict[int, int
 
 def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
     """
-    Add up the changes of a batch, and note in its parent if it counts differently there now.
+    Add up the changes of a batch, and record a change for its parent batch if its own state has changed.
     """
     batches = tables.batches
     locking = database_of(connection.dialect).lock(sa.select(batches).where(batches.c.id == id), wait=True)
@@ -130,7 +130,7 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
 
 def _counted_as(batch: sa.Row[Any]) -> Change:
     """
-    How a batch that has not succeeded counts in its parent.
+    Whether a nested batch that has not succeeded counts as pending, failed or skipped in its parent.
     """
     if batch.finished_at is None:
         return PENDING

@@ -39,7 +39,7 @@ class Stop(IntEnum):
 
     def skips(self, job: HeldJob) -> bool:
         """
-        Whether a member is skipped. A job with steps is not: it counts as running until it ends.
+        Whether this stop of a batch skips a member. A job with steps counts as running, and is never skipped.
         """
         delivery = job.delivery
         if delivery.has_steps:
@@ -49,7 +49,7 @@ class Stop(IntEnum):
 
     def skips_row(self, attempts: object, last_error: str | None, headers: str | None) -> bool:
         """
-        `skips` for the columns of a job before its claim.
+        Whether this stop of a batch skips a member, judged by its columns before its claim.
         """
         found: Mapping[str, Any] = {}
         with suppress(ArgumentError):  # a damaged row

@@ -1,5 +1,5 @@
 """
-The rows of a concurrency limit in the table of keys, and the statements about them.
+The rows of a concurrency limit in the keys table, and their statements.
 
 - `<key>/lock` exists while the limit is in use. `count` is its size, and `owner` says whether jobs wait.
 - `<key>/0`, `<key>/1`, … are its taken slots, each with the id and token of a lease.
@@ -29,7 +29,7 @@ MAX_LISTED_SLOTS = 64
 
 def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> list[sa.Row[Any]]:
     """
-    The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
+    The rows of these limits' taken slots. `lease_runs` is None if a slot's job was settled or claimed again.
     """
     slot_keys = [key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]
     return read_by_keys(connection, _slots(tables, database_of(connection.dialect), lock), slot_keys)

@@ -149,7 +149,7 @@ class Limits(Gate):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        The waiters behind those already offered. Empty if the slot expires early, or if fair keys share it.
+        The waiters behind the limit's successors. Empty if the slot can expire early, or if fair keys share the limit.
         """
         (limit,) = delivery.limits
         floor = self._usage[limit.key].floor
@@ -159,7 +159,7 @@ class Limits(Gate):
 
     def acquire(self, delivery: Delivery, limit: Limit) -> bool:
         """
-        Take a slot for a running job whose claim could not know the key. Call it in a transaction of its own.
+        Take a slot for a running job whose limit's key was unknown at its claim. Call it in a transaction of its own.
 
         Returns False if no slot is free, or the lease has ended.
         """
@@ -167,7 +167,7 @@ class Limits(Gate):
         self.lock([wanting], set(), settled=set(), exist=False)
         holders = self._usage[limit.key].holders
         lease = (delivery.id, delivery.token)
-        # The job holds a slot already if the answer to an earlier try was lost.
+        # The job holds a slot already if the reply to an earlier try was lost.
         may_take_slot = lease not in holders.values() and len(holders) < limit.size
         if may_take_slot and has_live_lease(self._connection, self._tables, *lease):
             self.admit(wanting)
@@ -195,7 +195,7 @@ class Limits(Gate):
 
     def _round_robin(self, key: str, first: Sequence[sa.Row[Any]]) -> list[int]:
         """
-        The waiters that round-robin among fair keys serves in place of these first ones, unless priorities decide.
+        The ids of the waiters to wake: picked round-robin by fair key, or `first` if priorities decide.
         """
         ids = [row.job_id for row in first]
         ended = self._last_served.get(key)
@@ -265,7 +265,7 @@ class Limits(Gate):
     @staticmethod
     def in_use(tables: Tables) -> Query:
         """
-        The lock rows, found through the index: no other key expires as late.
+        A query for the lock row that each limit in use has. The index on expiry finds them: no other key lasts as long.
         """
         keys = tables.keys.c
         is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}"), keys.key.not_like(f"{KeyKind.WAITING_LIST}:%")
@@ -281,7 +281,7 @@ class Limits(Gate):
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The limits that have waiters and a free slot, or nobody at all, and forwarded ones that are due to be restored.
+        The limits with waiters and a free slot, those with no waiter or holder, and those due to leave the journal.
         """
         connection = self._connection
         tables = self._tables

@@ -1,5 +1,5 @@
 """
-The jobs of order keys, read through their index instead of being claimed.
+Reads the jobs of order keys through the `ordered_by` index, without claiming them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MAX_ROWS = 2000
 
 def in_line(tables: Tables) -> sa.ColumnElement[bool]:
     """
-    Whether a job counts for the order of its key. A delayed one does not, until it is due.
+    The condition that a job is in line for its order key. A delayed one is not, until it is due.
     """
     jobs = tables.jobs.c
     # A parked or leased job was due before. If it did not count, a clock that steps back could leave the line empty.
@@ -29,7 +29,7 @@ def in_line(tables: Tables) -> sa.ColumnElement[bool]:
 
 def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: sa.ColumnElement[int]) -> Query:
     """
-    The jobs of a key from this id on, in order.
+    Restrict a query to an order key's jobs from the id `floor` on, in order.
 
     With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
     """
@@ -40,15 +40,15 @@ def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: 
 
 def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[sa.Row[Any]]:
     """
-    The first jobs of a key, from its floor on: `id`, `name`, `queue`, `priority`, `size` of the payload, `headers` and
-    `batch_id`.
+    The first jobs of an order key, from its floor on: `id`, `name`, `queue`, `priority`, `size` of the payload,
+    `headers` and `batch_id`.
     """
     return connection.execute(_line(tables, floor > 0), {"key": key, "floor": floor, "count": count}).all()
 
 
 def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[sa.Row[Any]]]:
     """
-    The first jobs of many keys, up to `last_id`. A key's list may be cut short, but has no gaps.
+    The first jobs of many order keys, up to `last_id`. A key's list may be cut short, but has no gaps.
     """
     lines: dict[str, list[sa.Row[Any]]] = {}
     for group in in_groups(sorted(keys)):
@@ -62,7 +62,7 @@ def lock_backlog(
     connection: sa.Connection, tables: Tables, keys: Set[str], first_id: int, holders: Set[int]
 ) -> list[int]:
     """
-    Lock some due jobs of these keys from `first_id` on, except for those that have their turn. Returns their ids.
+    Lock some due jobs of these order keys from `first_id` on, except for those that have their turn. Returns their ids.
     """
     finding, locking = _backlog(tables, database_of(connection.dialect))
     values = {"ids": sorted(keys)[:MAX_IDS_PER_STATEMENT], "first": first_id}

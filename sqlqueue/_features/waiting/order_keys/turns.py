@@ -181,7 +181,7 @@ class Turns(Gate):
 
     def _read(self, keys: Iterable[str]) -> Iterator[sa.Row[Any]]:
         """
-        The first job of each key, and the state of its stored holder. Raises the floors.
+        Yield each order key's first job, and whether the job with its turn is parked. Also advances the keys' floors.
         """
         turns = {key: self._turns[key] for key in keys}
         if plain := [key for key, turn in turns.items() if turn.entry is None]:
@@ -214,9 +214,9 @@ class Turns(Gate):
     @cached_property
     def _claimed_lines(self) -> dict[str, Sequence[sa.Row[Any]]]:
         """
-        The next jobs of the keys that have no parked jobs.
+        The next jobs in line, for each claimed order key without parked jobs.
 
-        There, only jobs that are claimed anyway may follow. One statement shows that no others lie between them.
+        Only jobs of this claim may be followers there. One statement shows that no others lie between them.
         """
         counts = Counter(self._present.values())
         claimed = {key: count for key, count in counts.items() if not self._turns[key].stored.has_waiting}
@@ -269,8 +269,7 @@ class Turns(Gate):
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The keys whose turn is with a job that is gone, delayed or still parked, and forwarded ones that are due to be
-        restored.
+        The order keys whose turn is with a job that is gone, delayed or parked, and those due to leave the journal.
         """
         turns = self._tables.turns.c
         is_stalled = sa.func.coalesce(_holder_is_parked(self._tables, self._tables.turns), 1) == 1
@@ -321,9 +320,9 @@ class Turns(Gate):
 
 def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> None:
     """
-    A push has replaced a job of another order key, whose id may lie below the floor of this one.
+    Note in the journal that a push has moved a job to this order key, as its id may lie below the key's floor.
 
-    A push locks no turn, so it leaves a note.
+    A push locks no turn, so it cannot lower the floor.
     """
     database = database_of(connection.dialect)
     name = name_of(MOVED, key, id)
@@ -336,7 +335,7 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
 
 def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[int]:
     """
-    1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is no longer in line.
+    A subquery: 1 if the job with the turn is parked for it and not for a limit, else 0. NULL if it is not in line.
     """
     jobs = tables.jobs.c
     turns = source.c
@@ -368,7 +367,7 @@ def _reading(tables: Tables, database: Database) -> Query:
 
 def _listed(turns: Iterable[tuple[Entry, int]]) -> str:
     """
-    The parameter of `_forwarded`, from entries and their floors.
+    Journal entries and their floors as JSON, which a query reads as a table.
     """
     return json.dumps([(entry.key, entry.job_id, floor, prefix_of(MOVED, entry.key)) for entry, floor in turns])
 
