@@ -14,7 +14,7 @@ __all__ = ["unusable"]
 
 def unusable(error: Exception) -> UnusableDatabase:
     """
-    One line that says what is wrong and what to do.
+    Wrap a database error in one whose one-line message says what is wrong and what to do.
     """
     what = first_line(error)
     match kind_of(error):

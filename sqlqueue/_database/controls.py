@@ -120,7 +120,7 @@ def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool
 
 def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
-    Forget which jobs were cancelled or terminated while they ran, and the reports of workers that are gone.
+    Delete expired controls: requests to cancel or terminate running jobs, and status reports of workers that are gone.
     """
     controls = tables.controls.c
     is_old = controls.created_at < after(-CANCELS_KEPT)

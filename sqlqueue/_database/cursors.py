@@ -21,7 +21,7 @@ CURSOR = "sqlqueue_cursor"
 
 def for_driver(connection: sa.Connection, tables: Tables, statement: str, values: Mapping[str, Any]) -> tuple[str, Any]:
     """
-    A statement with `:name` parameters and its values, as this driver wants them. The values are not converted.
+    Convert SQL with `:name` parameters, and its values, to the driver's paramstyle. No type processing is applied.
     """
     sql, names, is_positional = _compiled(tables, connection.dialect, statement)
     if is_positional:
@@ -37,7 +37,7 @@ def _compiled(tables: Tables, /, dialect: sa.Dialect, statement: str) -> tuple[s
 
 def count_changed(connection: sa.Connection, statement: str, parameters: Any) -> int:
     """
-    `exec_driver_sql(…).rowcount`. The cursor is kept with the connection.
+    Execute SQL, on a cached DBAPI cursor if possible, and return its row count.
     """
     if _needs_sqlalchemy(connection):
         return connection.exec_driver_sql(statement, parameters).rowcount
@@ -54,7 +54,7 @@ def count_changed(connection: sa.Connection, statement: str, parameters: Any) ->
 
 def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Sequence[Any]:
     """
-    `exec_driver_sql(…).all()`, whose rows may be plain tuples. The cursor is not kept, as it would keep the payloads.
+    Execute SQL and return all rows, perhaps as plain tuples. The cursor is not cached, as it would retain payloads.
     """
     if _needs_sqlalchemy(connection):
         return connection.exec_driver_sql(statement, parameters).all()
@@ -67,7 +67,7 @@ def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Seq
 
 
 def _send(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:
-    context: Any = SimpleNamespace(root_connection=connection)  # tells the watch for silence which connection waits
+    context: Any = SimpleNamespace(root_connection=connection)  # tells `SilenceWatch` which connection waits
     connection.dialect.do_execute(cursor, statement, parameters, context)
 
 
@@ -81,8 +81,8 @@ def _raise_translated(
 
 def _needs_sqlalchemy(connection: sa.Connection) -> bool:
     """
-    Whether a log, a listener or a dialect of the application's has to see the statement, or SQLAlchemy may have to
-    begin or refuse.
+    Whether a statement must not bypass SQLAlchemy: a log, a listener or a custom dialect has to see it, or SQLAlchemy
+    may have to begin a transaction or reject the statement.
     """
     dialect = connection.dialect
     events = connection.dispatch

@@ -55,7 +55,7 @@ class ErrorKind(Enum):
     @property
     def is_transient(self) -> bool:
         """
-        Whether it is worth another try later.
+        Whether a later retry may succeed.
         """
         return self in (ErrorKind.CONFLICT, ErrorKind.LOST, ErrorKind.UNAVAILABLE)
 
@@ -233,7 +233,7 @@ def note_failed_connect(context: ExceptionContext) -> None:
 
 def is_lack_of_connection(error: BaseException) -> bool:
     """
-    Whether a server has too many connections, or an engine that the queue knows cannot connect at present.
+    Whether an error is "too many connections", or a transient failure to connect on an engine with our listener.
     """
     if issubclass(type(error), DBAPIError):
         wrapped: Any = error
@@ -314,7 +314,7 @@ def first_line(error: Exception) -> str:
 
 def may_be_of_one_row(error: Exception) -> bool:
     """
-    Whether a single row can be the reason why a claim has failed: a constraint, a trigger, an unexpected value.
+    Whether one bad row may have caused a claim's error, through a constraint, a trigger or an unexpected value.
     """
     if isinstance(error, DBAPIError):
         return kind_of(error) in (ErrorKind.OTHER, ErrorKind.DUPLICATE)

@@ -1,5 +1,5 @@
 """
-SQL expressions that each database writes in its own way, such as the clock. `dialects/` renders them.
+Dialect-specific SQL expressions, such as the clock. `dialects/` renders them.
 
 There is one clock, the database's, in UTC. It has the same format as bound values.
 """
@@ -45,7 +45,7 @@ UNICODE_TEXT = sa.Text().with_variant(mysql.LONGTEXT(charset="utf8mb4", collatio
 
 class _ComputedInstant(Instant):
     """
-    A timestamp that is not read from a row, so that a datetime can hold it.
+    The type of a timestamp computed from the clock. Unlike a stored one, it needs no clamping to datetime's range.
     """
 
     cache_ok = True
@@ -66,8 +66,7 @@ class now(FunctionElement[datetime]):
 
 class now_read(now):
     """
-    The statement's timestamp, for reading it on a connection of the application's: in a form that none of its settings
-    changes.
+    The statement's timestamp, in a format that no session setting changes, for the application's connections.
     """
 
     name = "sqlqueue_now_read"
@@ -138,7 +137,7 @@ def rows_as_json(dialect: Dialect, table: sa.Table, listed: Mapping[str, Sequenc
 
 def in_portions(rows: Iterable[Sequence[Any]]) -> Iterator[dict[str, Any]]:
     """
-    The parameters of `Database.joined_by_id` for rows with long texts, in portions that fit into a statement.
+    Split rows with long texts into portions that fit a statement. Yields the parameters `rows` (JSON) and `ids`.
     """
     portions: list[list[Sequence[Any]]] = []
     room = 0
@@ -162,7 +161,7 @@ def _as_stored(dialect: Dialect, column: sa.Column[Any], values: Sequence[Any]) 
 
 class JsonRows(FunctionElement[Any]):
     """
-    A parameter, and the columns that its rows have: to be selected from.
+    A SQL table function that turns a JSON array parameter into typed rows.
     """
 
     name = "sqlqueue_json_rows"
@@ -191,6 +190,6 @@ def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: Sequence[str]
 
 def microseconds(seconds: float) -> int:
     """
-    Seconds in the unit of the clock's arithmetic.
+    Convert seconds to whole microseconds.
     """
     return round(seconds * 1_000_000)

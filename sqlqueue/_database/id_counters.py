@@ -26,10 +26,10 @@ def last_id(connection: sa.Connection, table: sa.Table) -> int:
 
 def highest_references(connection: sa.Connection, tables: Tables, *, scan: bool) -> dict[sa.Table, int]:
     """
-    For each table with a counter, the highest of its ids that any row has or refers to.
+    For each table with generated ids, the highest id that any row has or refers to.
 
     Args:
-        scan: also read the columns without an index, which takes as long as their tables are large.
+        scan: also read the columns without an index, which scans their tables.
     """
     existing = existing_columns(connection, tables)
     found = {table: 0 for table in existing if table.autoincrement_column is not None}
@@ -53,7 +53,7 @@ def highest_references(connection: sa.Connection, tables: Tables, *, scan: bool)
 
 def find_low_counters(connection: sa.Connection, tables: Tables, *, scan: bool = False) -> Iterator[tuple[str, str]]:
     """
-    Yield a problem and its fix for each counter that would hand out ids that were used before.
+    Yield a problem and its fix for each id counter (sequence) that would hand out used ids.
 
     Logical replication copies no sequences, and the highest id in the jobs table is far below those of ended jobs.
     """

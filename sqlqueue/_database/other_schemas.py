@@ -16,7 +16,7 @@ MAX_SCHEMAS = 5
 
 def explain_other_schema(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    If the tables are missing and another schema has them, return that problem and its remedy.
+    If the queue's tables are missing but exist in another schema, return that problem and its fix.
     """
     own = connection.schema_for_object(tables.jobs)
     if _has_tables(connection, tables, own):
@@ -34,7 +34,7 @@ def explain_other_schema(connection: sa.Connection, tables: Tables) -> tuple[str
 
 def schema_synonyms(connection: sa.Connection, tables: Tables) -> set[str | None] | None:
     """
-    The other values of `schema=` with which a revision may have created these tables.
+    The other values of `schema=` with which an Alembic revision may have created the queue's tables.
 
     None if the database cannot tell, because neither the queue's schema nor the default one has tables.
     """

@@ -81,7 +81,7 @@ class QueueSessions:
 
     def start_watching(self) -> None:
         """
-        Watch the application's engines for silent connections. Call it before this process runs jobs.
+        Monitor the application's engines for hung connections. Call it before this process runs jobs.
         """
         if self._silence is not None:
             self._silence.has_worker = True
@@ -92,7 +92,7 @@ class QueueSessions:
 
     def watch_jobs(self, engine: URL | Engine | None) -> None:
         """
-        Protect the jobs that use an engine of the application's against a silent network.
+        Detect and break hung connections of the jobs that use this engine.
         """
         if isinstance(engine, Engine) and self._silence is not None:
             watch_jobs(engine, self._silence)
@@ -101,17 +101,17 @@ class QueueSessions:
         """
         A session from `session_factory`.
 
-        If that makes none, one of this kind on the application's engine or on one of ours.
+        Without a synchronous factory, a session of the class `kind` on the application's engine or on ours.
 
         Raises:
-            NotConfigured: the queue has neither.
+            NotConfigured: the queue has no factory and no database.
         """
         session: Session | None = self._from_factory(is_async=False)
         return kind(self._writing_engine()) if session is None else session
 
     def pin(self, session: Session) -> AbstractContextManager[None]:
         """
-        On a shard, keep a session from `new_session` there inside the block.
+        Keep a session on this shard inside the block. Does nothing without shards.
         """
         return nullcontext() if self.shard is None else pinned(session, self.shard, self._writing_engine())
 
@@ -142,7 +142,7 @@ class QueueSessions:
 
     def check_factory(self) -> None:
         """
-        Check that no transaction manager controls the sessions of `session_factory`.
+        Check that zope.sqlalchemy does not manage the sessions of `session_factory`.
 
         Raises:
             NotTransactional: transactional handlers could not commit the sessions of `session_factory`.
@@ -154,7 +154,7 @@ class QueueSessions:
 
     def new_connection(self) -> sa.Connection:
         """
-        A Connection to the database of the sessions.
+        Open a Connection to the database that handlers' sessions use.
 
         Raises:
             NotConfigured: the queue has no database, and no session_factory.
@@ -169,7 +169,7 @@ class QueueSessions:
 
     async def new_async_session(self, kind: type[AsyncSession]) -> AsyncSession:
         """
-        `new_session` for the running event loop.
+        An AsyncSession from `session_factory`, or else on the queue's async engine.
         """
         session: AsyncSession | None = self._from_factory(is_async=True)
         # An expired attribute cannot be loaded implicitly under asyncio.
@@ -177,7 +177,7 @@ class QueueSessions:
 
     async def new_async_connection(self) -> AsyncConnection:
         """
-        `new_connection` for the running event loop.
+        Open an AsyncConnection to the database that handlers' sessions use.
         """
         from sqlalchemy.ext.asyncio import AsyncEngine
 
@@ -219,8 +219,8 @@ class QueueSessions:
 
     def _from_factory(self, *, is_async: bool) -> Any:
         """
-        A session from `session_factory`. None if there is no factory, or it makes the other kind: a queue may have
-        handlers of both.
+        A session from `session_factory`. None if there is no factory, or it does not match `is_async`: a queue may have
+        both sync and async handlers.
         """
         factory: Any = self.factory
         if factory is None or (is_async and isinstance(factory, scoped_session)):

@@ -1,5 +1,5 @@
 """
-Statements whose text changes with `Database.plan_comment`.
+Statements with a changing SQL comment, which makes PostgreSQL plan them anew.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ __all__ = ["Replanned"]
 
 class Replanned:
     """
-    A statement that is built for each plan comment, and kept only until the next one.
+    A statement that is rebuilt whenever `plan_comment`, a SQL comment that forces a new plan, changes.
 
-    Each text is compiled into a cache of its own. The engine's cache would keep hundreds of earlier ones, over 100 MiB.
+    Each version has its own compiled cache. The engine's cache would keep hundreds of old ones, over 100 MiB.
     """
 
     def __init__(self, with_comment: Callable[[str], sa.Executable]) -> None:

@@ -254,7 +254,7 @@ class Tables:
 
 def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatenate[Tables, P], T]:
     """
-    Build a statement only once for each queue's tables, and forget it with them: tests make a queue each.
+    Cache a statement builder's results on its `Tables` argument, to be freed with it: tests make many queues.
     """
 
     @wraps(build)
@@ -270,7 +270,7 @@ def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatena
 
 def built_for(table: sa.Table, key: Hashable, build: Callable[[], T]) -> T:
     """
-    `built_once` for code that knows only one table.
+    Cache the result of `build` under `key`, on the `Tables` that this table belongs to.
     """
     tables = _owners.get(id(table))
     known = {} if tables is None else _statements_of(tables, table)
@@ -397,7 +397,7 @@ def _table(
 
 def _ascii(length: int) -> sa.String:
     """
-    Text compared byte for byte. The other collations of MySQL and MariaDB fold case or ignore trailing spaces.
+    A string type compared bytewise. MySQL's and MariaDB's other collations fold case or ignore trailing spaces.
     """
     return sa.String(length).with_variant(mysql.VARCHAR(length, charset="ascii", collation="ascii_bin"), *INNODB)
 
@@ -415,8 +415,7 @@ def _id() -> sa.BigInteger:
 
 def _fair_key() -> sa.Column[Any]:
     """
-    `queue/priority/key`. Compared byte for byte on PostgreSQL too, so that the keys of a lane are one range of the
-    index.
+    The column for `queue/priority/key`. Compared bytewise on PostgreSQL too, so a lane's keys are one index range.
     """
     on_postgresql = sa.String(FAIR_KEY_LENGTH, collation="C")
     return sa.Column("fair_key", _ascii(FAIR_KEY_LENGTH).with_variant(on_postgresql, "postgresql"))
@@ -428,7 +427,7 @@ def _counts(*names: str) -> list[sa.Column[Any]]:
 
 def _common_columns() -> list[sa.Column[Any]]:
     """
-    The columns that follow the id in all three tables of jobs.
+    The columns that follow the id in the jobs, failed and finished tables.
     """
     return [
         sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),

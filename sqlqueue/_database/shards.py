@@ -25,7 +25,7 @@ def find_shard(
     """
     The shard on which a call writes.
 
-    A name is trusted for an engine that the queue does not know, such as one to a pooler.
+    A shard that the caller names is trusted if the session's engine is unknown to the queue, such as one to a pooler.
 
     Args:
         named: the `shard` option of each of its jobs.
@@ -65,7 +65,7 @@ def find_shard(
 
 def shard_at(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str | None:
     """
-    The shard that fits an Engine or a Connection best. None if none fits, or several do equally well.
+    The shard that an Engine or Connection most likely leads to. None if there is no match, or a tie.
     """
     likeness = {name: shard.likeness(bind) for name, shard in database.shards.items()}
     best = max(likeness.values())

@@ -15,9 +15,9 @@ __all__ = ["shares_sessions"]
 
 def shares_sessions(database: QueueDatabase) -> bool:
     """
-    Whether one connection is seen in two sessions of the server, or two in one.
+    Whether a probe sees one connection use two server sessions, or two connections share one.
 
-    False proves nothing: a pooler may do so at any time.
+    False proves nothing: a pooler may switch sessions at any time.
     """
     query = database_of(database.engine.dialect).listener_session_query
     if not query:

@@ -27,13 +27,13 @@ BYTE_COUNTERS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received
 
 def enable_keepalive(connection: Any, *, limits_sending: bool = True) -> None:
     """
-    Let the system close a connection whose other end has not answered its probes for half a minute.
+    Enable TCP keepalive, so that a connection is closed after half a minute of unanswered probes.
 
-    A server that works on a statement answers those. Settings of the application stay.
+    A server that is busy with a statement still answers. The application's own settings are kept.
 
     Args:
-        limits_sending: also if data cannot be sent for so long. That happens to a healthy `executemany` too, while it
-            waits for a lock.
+        limits_sending: also close it if no data can be sent for so long. That happens to a healthy `executemany` too,
+            while it waits for a lock.
     """
     if sys.platform != "linux":
         return
@@ -72,7 +72,7 @@ def _tcp_info(connection: Any) -> bytes:
 
 def shut_down(connection: Any) -> bool:
     """
-    From any thread: make the driver raise the error of a lost connection. Returns False if it has no open socket.
+    Shut a connection's socket down from any thread, so that its driver raises. Returns False if it has no open socket.
 
     On Windows it does nothing, because a shutdown does not wake the driver's thread there.
     """

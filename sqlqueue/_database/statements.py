@@ -48,7 +48,7 @@ def read_clock(connection: sa.Connection) -> datetime:
 
 def read_by_keys(connection: sa.Connection, query: sa.Executable, keys: Iterable[Any]) -> list[sa.Row[Any]]:
     """
-    Run a query for any number of keys, which it takes as the parameter `ids`. They are sorted, in case it locks.
+    Run a query for any number of keys, passed in groups as the parameter `ids`. They are sorted to avoid deadlocks.
     """
     rows: list[sa.Row[Any]] = []
     for group in in_groups(sorted(keys)):
@@ -99,7 +99,7 @@ def lock_or_insert(
 
 def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[str], *, are_due: bool = True) -> None:
     """
-    Wake one idle worker for each of these queues at the commit, where workers poll rarely.
+    On PostgreSQL, where workers poll rarely, wake an idle one for each of these queues at the commit.
 
     Args:
         are_due: False if the jobs are due later. Then all idle workers learn at their next poll when that is.

@@ -1,5 +1,5 @@
 """
-Repairs what `find_defects` has found, with the same care for tables in use as a migration.
+Repairs missing or invalid tables, columns and indexes. Like a migration, it avoids blocking tables in use.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
         op: Alembic's operations, on a connection or for a script.
 
     Raises:
-        UnusableDatabase: a column is missing whose values are lost, or the tables were never free.
+        UnusableDatabase: a NOT NULL column is missing, or the tables could not be locked in time.
     """
     if not defects:
         return

@@ -118,7 +118,7 @@ def undo_lease(
     committed_token: str | None = None,
 ) -> None:
     """
-    Undo the lease of rows that this claim has taken. They are due at the given time, or when they were.
+    Undo the lease of claimed rows. They become due at `due`, or at their previous due time.
 
     Args:
         committed_token: the claim's token, if its transaction has ended. Another claim may hold the rows by now.
@@ -184,7 +184,7 @@ def _update_candidates(
     connection: sa.Connection, tables: Tables, update: str, lease: Mapping[str, Any], candidates: list[ClaimedRow]
 ) -> list[ClaimedRow]:
     """
-    Send the guarded UPDATE, and return the candidates that it has changed.
+    Send a claim's UPDATE, which leases the selected rows that are still due. Returns the rows that it has leased.
     """
     selected_at = candidates[-1].now  # the latest: MariaDB may have needed several SELECTs
     changed = connection.exec_driver_sql(update, {**lease, "selected_at": selected_at}).rowcount
@@ -238,8 +238,8 @@ def _lock_by_primary_key(connection: sa.Connection, tables: Tables, columns: str
     """
     Find due rows without a lock, and lock them through the primary key in the same statement.
 
-    MariaDB keeps the lock on every entry that it reads in another index, also on the one after the range. That entry
-    is a running job's, which could be neither renewed nor settled while a worker that was cut off keeps its claim open.
+    MariaDB keeps its lock on every secondary index entry that it reads, even the one after the range. That is a running
+    job's, which could be neither renewed nor settled while a vanished worker's claim stays open.
     """
     conditions = " AND ".join(wanted.conditions(database_of(connection.dialect), "length"))
     found: list[Any] = []
@@ -263,7 +263,7 @@ def _lock_by_primary_key(connection: sa.Connection, tables: Tables, columns: str
 
 def _from_due_rows(connection: sa.Connection, tables: Tables, wanted: ClaimFilter) -> str:
     """
-    The SELECT of the candidates, without its columns and its lock.
+    The clauses from FROM to LIMIT of a claim's SELECT on InnoDB.
     """
     conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions(database_of(connection.dialect), "length")]
     if wanted.after is not None:

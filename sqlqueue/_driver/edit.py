@@ -46,7 +46,7 @@ def _storing(tables: Tables, column: str) -> sa.Update:
 
 def clear_unique_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
     """
-    Note that these jobs have freed their unique keys.
+    Set `unique_key` to NULL for jobs that have freed their keys.
     """
     connection.execute(_clearing_keys(tables, database_of(connection.dialect)), {"ids": sorted(ids)})
 
@@ -58,7 +58,7 @@ def _clearing_keys(tables: Tables, database: Database) -> sa.Update:
 
 def rewrite_task(connection: sa.Connection, tables: Tables, id: int, columns: Mapping[str, Any]) -> None:
     """
-    Write the message of a task's own retry into its row, and allow it one more attempt.
+    Overwrite a task's row for a retry that Celery or Dramatiq has requested, and allow one more attempt.
     """
     connection.execute(_rewriting(tables), {"row": id, **columns})
 
@@ -81,7 +81,7 @@ def insert_copies(connection: sa.Connection, table: sa.Table, rows: Sequence[Map
 
 def raise_id_counter(connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
     """
-    Let new rows have higher ids than `id`, and than `last`, the highest that the table has had.
+    Make new rows get ids above both `id` and `last`, the highest id that the table has had.
     """
     has_sequence = database_of(connection.dialect).set_id_sequence(connection, table, max(id, last))
     if not has_sequence and id > last:

@@ -76,7 +76,7 @@ def copy_to_failed(
 
 def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
     """
-    The token under which each of these jobs has failed, if it has.
+    Map each of these ids that is in the failed table to the token of its last claim.
     """
     rows = connection.execute(sa.select(tables.failed.c.id, tables.failed.c.token).where(tables.failed.c.id.in_(ids)))
     return {row.id: str(row.token).removesuffix(HELD_KEY_UNTIL_STARTED) for row in rows}
@@ -122,7 +122,7 @@ def delete_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int])
 
 def erase_checkpoint(connection: sa.Connection, tables: Tables, id: int) -> None:
     """
-    Remove the cursor and its header from a failed job that this transaction has locked.
+    Clear the checkpoint and its header in a failed job that this transaction has locked.
     """
     failed = tables.failed.c
     stored = connection.execute(sa.select(failed.headers).where(failed.id == id)).scalar_one()

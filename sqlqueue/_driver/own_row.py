@@ -55,7 +55,7 @@ WHERE id = job_id AND id = ANY(ARRAY(SELECT job_id FROM locked)) RETURNING locke
 
 def checked_ctid(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:
     """
-    The ctid of a delivery's row, if this transaction should find the row by it and not by its id.
+    A delivery's ctid if it is still valid and the transaction is SERIALIZABLE. Otherwise None: use the id.
 
     At SERIALIZABLE, PostgreSQL counts a search in an index as a read of the whole page. Every push and checkpoint of
     another handler writes to that page, so they would all conflict.
@@ -69,7 +69,7 @@ def checked_ctid(connection: sa.Connection, tables: Tables, delivery: Delivery) 
 
 def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str, ctid: str | None = None) -> bool:
     """
-    Lock the row until the transaction ends. Returns False if it is not this delivery's any more.
+    Lock a running job's row until the transaction ends. Returns False if the delivery is stale.
 
     Claims and renewals skip a locked row, so no other worker can take the job, however long it runs.
     """
@@ -121,7 +121,7 @@ def update_row(
     renews: bool,
 ) -> str | None:
     """
-    Change columns and add headers, which locks the row. Returns its new ctid, if the transaction finds rows by that.
+    Set columns and add headers in a running job's row, which locks it. Returns its new ctid at SERIALIZABLE.
 
     Args:
         renews: also extend the lease.
@@ -166,7 +166,7 @@ def _render(
     connection: sa.Connection, tables: Tables, template: str, id: int, token: str, *, ctid: str | None = None
 ) -> tuple[str, Any]:
     """
-    A fenced statement and its parameters for the DBAPI. That takes a third of the time of a SQLAlchemy expression.
+    Render a fenced SQL template and its parameters for the DBAPI, in a third of the time of a SQLAlchemy expression.
     """
     jobs = table_name(connection, tables.jobs)
     plan = database_of(connection.dialect).plan_comment()
@@ -184,7 +184,7 @@ def _locking_leased(tables: Tables, database: Database) -> Replanned:
 @built_once
 def _updating(tables: Tables, ours: str, *, renews: bool, returns_ctid: bool) -> sa.Update:
     """
-    An UPDATE of the columns that its parameters name.
+    A fenced UPDATE of one job. The parameters given at execution determine the columns to set.
     """
     statement = sa.update(tables.jobs).where(sa.text(ours))
     if renews:

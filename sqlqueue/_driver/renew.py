@@ -22,7 +22,7 @@ def extend_leases(connection: sa.Connection, tables: Tables, tokens: Mapping[int
     Extend the leases that pass the fence, except for locked rows. Never shortens one. Returns their ids.
 
     Args:
-        tokens: by the ids of at most 500 jobs.
+        tokens: the claim tokens of at most 500 jobs, by id.
     """
     ids = held_ids(lock_leases(connection, tables, tokens), tokens)
     if ids:

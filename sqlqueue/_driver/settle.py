@@ -41,7 +41,7 @@ __all__ = [
 
 def complete(connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
     """
-    Delete the jobs that are held under this token, except for locked rows. Returns the ids of the deleted jobs.
+    Delete these jobs if they pass this token's fence, and skip locked rows. Returns the deleted ids.
     """
     database = database_of(connection.dialect)
     if isinstance(database, PostgreSQL):
@@ -178,7 +178,7 @@ def _releasing(tables: Tables, database: Database, *, are_several: bool, has_err
     statement = sa.update(tables.jobs).where(database.among(jobs.id) if are_several else jobs.id == sa.bindparam("row"))
     if has_errors:
         statement = statement.values(errors=sa.func.coalesce(sa.bindparam("history", type_=sa.Text()), jobs.errors))
-    # The token stays. If the answer is lost, it proves that this delivery has released the job.
+    # The token stays. If the response is lost, it proves that this delivery has released the job.
     return statement.values(
         reserved_until=None,
         reserved_by=sa.bindparam("reason"),
@@ -219,7 +219,7 @@ def mark_started(
     connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery], unless_keys: Sequence[str] = ()
 ) -> int:
     """
-    Make the current attempt the last one, for jobs of one claim. Returns how many were marked.
+    Write start marks for jobs of one claim, by making the current attempt the last. Returns how many were marked.
 
     Args:
         unless_keys: no job is marked if one of these is in the table of keys.

@@ -8,7 +8,7 @@ of a limit, the name of a waiting list, or a `wait_mark`. It stays after the wai
 
 `reserved_token` identifies the claim that holds the lease. It outlasts the lease, which is why the fence also checks
 `reserved_until`. After a release it is unchanged, and after a return it is the `returned_token`: both prove that a
-settlement was applied although its answer was lost. `ABANDONED` marks a job that was parked after its worker died,
+settlement was applied although its response was lost. `ABANDONED` marks a job that was parked after its worker died,
 until its next claim.
 
 `max_attempts` is the job's limit. A *start mark* lowers it to `attempts` while a task runs that must not be repeated,
@@ -59,7 +59,7 @@ PARKED = datetime(9900, 1, 1, tzinfo=UTC)
 """When parked jobs are due. No push can choose such a time."""
 WAIT_PREFIX = "wait:"
 SUSPENSIONS = tuple(f"{WAIT_PREFIX}{kind}" for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN, Kind.BACKOFF))
-"""The marks of jobs that wait inside their handlers."""
+"""The `reserved_by` values of suspended jobs."""
 
 
 # --- the fence --------------------------------------------------------------------------------------------------------
@@ -67,7 +67,7 @@ SUSPENSIONS = tuple(f"{WAIT_PREFIX}{kind}" for kind in (Kind.SIGNAL, Kind.SLEEP,
 
 def fence(jobs: sa.FromClause, token: str | sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
     """
-    Whether the claim with this token still holds the row. It does after its lease has expired, until the next claim.
+    The condition that the claim with this token still has the row, even with an expired lease, until the next claim.
     """
     return sa.and_(jobs.c.reserved_token == token, jobs.c.reserved_until.is_not(None))
 
@@ -83,17 +83,17 @@ FENCE = _fence_as_text()
 
 def held_ids(leases: Iterable[Sequence[Any]], tokens: Mapping[int, str]) -> list[int]:
     """
-    Apply the fence to the rows of `lock_leases` or `read_leases`. This serves a group of jobs from several claims.
+    The ids of the `(id, token, has_lease)` rows that pass the fence. The jobs may be from several claims.
 
     Args:
-        tokens: by job id.
+        tokens: the expected token by job id.
     """
     return [id for id, token, has_lease in leases if has_lease and token == tokens[id]]
 
 
 def lock_leases(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> Sequence[Sequence[Any]]:
     """
-    Lock rows in the order of their ids, and skip those that others have locked. Returns the same as `read_leases`.
+    Lock jobs in id order, skipping locked ones. Returns each row's id, token, and whether it has a lease.
     """
     return connection.execute(_locking(tables, database_of(connection.dialect)), {"ids": sorted(ids)}).all()
 
@@ -216,14 +216,14 @@ def reservation_columns(jobs: sa.FromClause) -> Sequence[sa.ColumnElement[Any]]:
 
 def wait_mark(reason: str) -> str:
     """
-    The `reserved_by` of a job that is suspended or held back, as for a signal or a broker.
+    The `reserved_by` value that says why a job is suspended or postponed, such as for a signal or by a broker.
     """
     return f"{WAIT_PREFIX}{reason}"
 
 
 def wait_reason(holder: object) -> str | None:
     """
-    The reason in a `wait_mark`, or None if `reserved_by` holds something else.
+    The reason in a `reserved_by` value of the form `wait:reason`, or None for any other value.
     """
     return holder.removeprefix(WAIT_PREFIX) if isinstance(holder, str) and holder.startswith(WAIT_PREFIX) else None
 

@@ -2,7 +2,7 @@
 Parks blocked jobs, and ends the waits of parked, suspended and delayed ones.
 
 A parked job is due in the far future, where no claim reads it. A suspended job is released like any other, by
-`settle.release_jobs`, with a mark that says what may wake it before its timeout.
+`settle.release_jobs`, with a `reserved_by` that says what may wake it before its timeout.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None,
 
 def mark_abandoned(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
     """
-    Keep parked jobs in quarantine. One of them may have killed its worker.
+    Flag parked jobs as abandoned, so that quarantine still applies: one of them may have killed its worker.
     """
     for group in in_groups(sorted(ids)):
         chosen = database_of(connection.dialect).among(tables.jobs.c.id)
@@ -61,7 +61,7 @@ def unpark(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> tup
 
 def wake_suspended(connection: sa.Connection, tables: Tables, id: int, kind: Kind) -> str | None:
     """
-    Make a job due if it is suspended for this kind of wait. Returns its queue then.
+    Make a job due if it is suspended for this kind of wait. Returns its queue's name, or else None.
     """
     if not connection.execute(_waking(tables), {"row": id, "mark": wait_mark(kind)}).rowcount:
         return None
@@ -70,7 +70,7 @@ def wake_suspended(connection: sa.Connection, tables: Tables, id: int, kind: Kin
 
 def lock_delayed(connection: sa.Connection, tables: Tables, id: int) -> sa.Row[Any] | None:
     """
-    Lock a delayed or suspended job. Returns its `mark` and whether it `has_steps`, or None for any other job.
+    Lock a delayed or suspended job. Returns its `reserved_by` as `mark`, and `has_steps`. None for any other job.
     """
     jobs = tables.jobs.c
     is_delayed = sa.and_(~has_lease(tables.jobs), jobs.available_at > now(), jobs.available_at < FAR)
@@ -84,7 +84,7 @@ def lock_delayed(connection: sa.Connection, tables: Tables, id: int) -> sa.Row[A
 
 def make_due(connection: sa.Connection, tables: Tables, id: int) -> None:
     """
-    Make a job from `lock_delayed` due now.
+    Make a locked job that is delayed or suspended due now, and wake a worker.
     """
     jobs = tables.jobs.c
     due_at = sa.case((jobs.due_at > now(), now()), else_=jobs.due_at)

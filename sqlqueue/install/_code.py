@@ -1,5 +1,5 @@
 """
-The code of a revision.
+The Python code of an Alembic revision.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def downgrade():
 @dataclass(frozen=True, slots=True)
 class RevisionCode:
     """
-    What goes into a project's template.
+    The message and statements to fill into an Alembic revision template.
     """
 
     message: str
@@ -46,7 +46,7 @@ class RevisionCode:
 
 def upgrade_code(tables: Tables, after: int | None) -> RevisionCode:
     """
-    The revision for the newest version, if earlier ones have brought the tables to the version `after`.
+    The code of a revision that upgrades the tables from version `after` to the newest.
     """
     arguments = f"op, version={migrations.VERSION}"
     if after is not None:

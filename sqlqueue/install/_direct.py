@@ -41,7 +41,7 @@ def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
 
 def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool, list[Defect]]:
     """
-    Returns what `migrate` returns, whether the tables are new, and what it has repaired.
+    Migrate and repair the tables. Returns their previous version, whether they are new, and the repaired defects.
     """
     prefix = tables.prefix
     schema = schema_of(engine, tables.jobs)
@@ -90,7 +90,7 @@ def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversio
 
 def render_script(given: Queue | Tables, dialect: str, *, after: int, unversioned: bool, defects: list[Defect]) -> str:
     """
-    `render_sql` with the repair of what was found in a database.
+    Render the SQL that repairs `defects` and migrates the tables, without a connection.
     """
     if dialect not in OFFLINE_URLS:
         raise OptionError(f"dialect must be one of {', '.join(OFFLINE_URLS)}, got {dialect!r}")

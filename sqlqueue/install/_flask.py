@@ -62,7 +62,7 @@ def _of_flask_alembic(extension: Any, db: Any, folder: Path | None) -> Project |
 
 def _urls_of_binds(db: Any, *, default_name: str) -> dict[str, sa.URL]:
     """
-    The default database comes first, so that it is preferred to a bind with the same URL.
+    Flask-SQLAlchemy's URLs by bind key. The default comes first, so it is preferred to a bind with the same URL.
     """
     engines = getattr(db, "engines", {})
     return {key or default_name: engines[key].url for key in sorted(engines, key=bool)}

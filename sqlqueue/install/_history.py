@@ -37,7 +37,7 @@ def find_versions(scripts: ScriptDirectory, tables: Tables, synonyms: Collection
 
 def has_other_schema(scripts: ScriptDirectory, tables: Tables) -> bool:
     """
-    Whether a revision upgrades tables of sqlqueue with another value of `schema=`.
+    Whether a revision upgrades sqlqueue's tables with a `schema=` other than this queue's.
     """
     for revision in scripts.walk_revisions():
         for node in _nodes(Path(revision.path)):
@@ -56,7 +56,7 @@ def has_call(path: Path, call: str) -> bool:
 
 def next_numbered_id(scripts: ScriptDirectory) -> str | None:
     """
-    The id that comes next, if the latest ids are like `0042` or `0042_add_orders`.
+    The next revision id if the latest ones are like `0042` or `0042_add_orders`, else None.
     """
     latest = islice(scripts.walk_revisions(), 5)  # a project may have begun with random ids
     matches = [NUMBERED_ID.fullmatch(revision.revision) for revision in latest]

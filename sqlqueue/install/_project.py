@@ -24,7 +24,7 @@ TEMPLATE = "script.py.mako"
 @dataclass(frozen=True)
 class Project:
     """
-    The settings of a project, and how its revisions are applied.
+    An Alembic project's settings, and the command that applies its revisions.
     """
 
     config: Config
@@ -46,7 +46,7 @@ class Project:
 
 def read_env(folder: str | Path) -> bytes | None:
     """
-    The code of the env.py in a folder of scripts. Flask-Alembic has none.
+    The source of env.py in Alembic's script directory. None if it has none, as with Flask-Alembic.
     """
     env = Path(folder, "env.py")
     return env.read_bytes() if env.is_file() else None

@@ -1,5 +1,5 @@
 """
-Finds a project's settings: in Alembic's files, in the current Flask application, or by its folder of scripts alone.
+Finds an Alembic project's settings: in its config files, in the current Flask application, or by its script directory.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ SECTION = "alembic"
 @dataclass(frozen=True, slots=True)
 class Location:
     """
-    Where the user says that the project is. The files and the section are Alembic's `-c` and `-n`.
+    Where the user says that the Alembic project is. `files` and `section` are Alembic's `-c` and `-n`.
     """
 
     directory: Path
@@ -49,7 +49,7 @@ class Location:
 def find_project(location: Location) -> Project:
     """
     Raises:
-        InstallError: there is no project, or its settings cannot be read.
+        InstallError: there is no Alembic project at this location, or its settings cannot be read.
     """
     project = _from_files(location)
     if _may_be_flask(project):
@@ -120,7 +120,7 @@ def _read_project(ini: Path, toml: Path, section: str | None, started_in: Path) 
 
 def _read_config(ini: Path, toml: Path, section: str) -> tuple[Config, str | None]:
     """
-    Return the settings, and their `script_location`.
+    Return Alembic's `Config` and its `script_location`.
     """
     file = ini.absolute() if ini.is_file() else None
     options = Namespace(quiet=True, name=section, x=None, autogenerate=False)  # a template may read them

@@ -21,7 +21,7 @@ LIBRARY_FOLDERS = ("node_modules", "site-packages", "dist-packages")
 
 def suggest_options(directory: Path) -> list[str]:
     """
-    Options of `sqlqueue install`. A folder of scripts is the last resort, as it leaves the project's settings out.
+    Suggest `sqlqueue install` options for nearby Alembic projects. A bare script directory, without settings, is last.
     """
     settings: list[list[str]] = []
     folders: list[list[str]] = []
@@ -38,7 +38,7 @@ def suggest_options(directory: Path) -> list[str]:
 
 def script_locations(ini: Path) -> dict[str, str]:
     """
-    The `script_location` of each section that has one. A file that cannot be read has none.
+    The `script_location` of each section of an ini file that has one. Empty if the file cannot be read.
     """
     parser = configparser.RawConfigParser()
     try:

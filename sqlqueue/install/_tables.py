@@ -15,8 +15,7 @@ from ._errors import InstallError
 
 def tables_of(given: Queue | Tables) -> Tables:
     """
-    The tables as the database knows them: scripts and revisions run without the `schema_translate_map` of the queue's
-    engine.
+    A queue's tables with its engine's `schema_translate_map` applied, because scripts and revisions run without it.
     """
     if not isinstance(given, Queue):
         return given

@@ -71,7 +71,7 @@ def upgrade(
 
 def _create(op: Resumable, prefix: str, schema: str | None) -> None:
     """
-    Create version 1. Tables that an interrupted run or `alembic revision --autogenerate` has made are taken over.
+    Create version 1 of the tables. Any left by an interrupted migration or by Alembic's autogenerate are adopted.
     """
     has_keys = not op.get_context().as_sql and sa.inspect(op.get_bind()).has_table(f"{prefix}keys", schema)
     v1.upgrade(op, prefix, schema)

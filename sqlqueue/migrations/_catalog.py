@@ -76,7 +76,7 @@ def has_column(connection: sa.Connection, table: sa.Table, column: str) -> bool:
 
 def has_last_index(connection: sa.Connection, jobs: sa.Table, ready: str, fair: str) -> bool:
     """
-    Whether the last index that version 3 creates exists: the partial `ready` on PostgreSQL, and `fair` elsewhere.
+    Whether the index that version 3 creates last exists: `ready` as a partial index on PostgreSQL, `fair` elsewhere.
     """
     if connection.dialect.name != "postgresql":
         return _is_listed(connection, jobs, "index", fair)
@@ -97,7 +97,7 @@ def _is_listed(connection: sa.Connection, table: sa.Table, kind: str, name: str)
 
 def qualified(connection: sa.Connection, table: sa.Table, name: str) -> str:
     """
-    The quoted name of something in the table's schema.
+    Quote `name`, and qualify it with the schema of `table`.
     """
     quote = connection.dialect.identifier_preparer.quote
     return ".".join(quote(part) for part in (connection.schema_for_object(table), name) if part)

@@ -48,7 +48,7 @@ class Layout(NamedTuple):
 
 def has_citus(connection: sa.Connection) -> bool:
     """
-    Whether the extension is installed in this database.
+    Whether Citus is installed in this database.
     """
     is_installed = sa.text("SELECT to_regclass('pg_catalog.pg_dist_node') IS NOT NULL")
     return connection.dialect.name == "postgresql" and bool(connection.scalar(is_installed))
@@ -87,7 +87,7 @@ def _read_layout(connection: sa.Connection, prefix: str, schema: str | None) -> 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    `add_triggers` for tables that may be in use.
+    Install the triggers that force two-phase commits on Citus, with short lock waits, as the tables may be in use.
     """
     if tables := unprotected_tables(op.get_bind(), prefix, schema):
         alter_in_use(op, tables, schema, lambda: add_triggers(op.get_bind(), prefix, schema))
@@ -95,9 +95,9 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
 def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Create the empty table, the function and its triggers, in place of what is left of them.
+    Install the triggers that force two-phase commits on Citus, with their function and its empty table.
 
-    Does nothing unless they are missing.
+    Replaces an incomplete installation, and leaves a complete one.
     """
     if tables := unprotected_tables(connection, prefix, schema):
         schema = _schema_of_jobs(connection, prefix, schema)
@@ -106,7 +106,7 @@ def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> 
 
 def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> str:
     """
-    `add_triggers` as the end of a script that creates or upgrades the tables. Empty if there is nothing to add.
+    SQL that installs the two-phase commit triggers, to end a migration script. Empty if there is nothing to add.
     """
     if not has_citus(connection):
         return ""
@@ -160,7 +160,7 @@ def _installation(connection: sa.Connection, prefix: str, schema: str | None, ta
 
 def _removal(name: str) -> str:
     """
-    SQL that drops the function, its triggers and the table. Only the function proves that a table of that name is ours.
+    SQL that drops our function, its triggers and its table. Without the function, that table may be somebody else's.
     """
     return (
         f"IF to_regprocedure($name${name}()$name$) IS NOT NULL THEN "
@@ -170,7 +170,7 @@ def _removal(name: str) -> str:
 
 def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Undo `add_triggers`, before the tables are dropped.
+    Drop the two-phase commit triggers with their function and table, before the queue's tables are dropped.
     """
     fire_triggers(connection, prefix, schema)
     if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
@@ -180,9 +180,9 @@ def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) ->
 
 def fire_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Stop deferring the triggers in this transaction.
+    Make the deferred two-phase commit triggers immediate in this transaction.
 
-    It may have pushed, and a table with a pending trigger cannot be altered or dropped.
+    It may have pushed jobs, and a table with a pending trigger cannot be altered or dropped.
     """
     if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
         fire = f"SET CONSTRAINTS {_quoted(connection, schema, f'{prefix}{NAME}')} IMMEDIATE"
@@ -191,7 +191,7 @@ def fire_triggers(connection: sa.Connection, prefix: str, schema: str | None) ->
 
 def unprotected_tables(connection: sa.Connection, prefix: str, schema: str | None) -> list[str]:
     """
-    The tables that `add_triggers` would change.
+    The tables on which the two-phase commit triggers must be installed. Empty if that is done or impossible.
     """
     layout = find_layout(connection, prefix, schema)
     if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_complete:
@@ -203,7 +203,7 @@ def _schema_of_jobs(connection: sa.Connection, prefix: str, schema: str | None) 
     """
     The schema of the jobs table, or None without Citus.
 
-    An unqualified name could find the function of another queue further down the `search_path`.
+    It qualifies our trigger function, as the `search_path` could lead to that of another queue.
     """
     if not has_citus(connection):
         return None

@@ -1,5 +1,5 @@
 """
-What the migrations do beside creating tables, for `create_all` and `drop_all`.
+Listeners that make `create_all` and `drop_all` do what migrations do besides creating tables.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _on_citus(
     change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any
 ) -> None:
     """
-    Take part in a `create_all` or `drop_all` that includes the jobs table.
+    Call `change` to add or drop the Citus triggers, if a `create_all` or `drop_all` includes the jobs table.
     """
     if jobs in event["tables"] and isinstance(connection, sa.Connection):  # a mock engine answers no query
         change(connection, jobs.name.removesuffix("jobs"), connection.schema_for_object(jobs))
@@ -55,8 +55,8 @@ def _on_citus(
 
 def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
-    Leave space for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every
-    supported SQLAlchemy.
+    On PostgreSQL, set the jobs table's autovacuum options, and a fillfactor with room for a second version of each row.
+    CREATE TABLE cannot carry them on every supported SQLAlchemy.
     """
     if connection.dialect.name != "postgresql":
         return

@@ -25,9 +25,9 @@ _logger = logging.getLogger("sqlqueue")
 @contextmanager
 def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) -> Iterator[sa.Connection]:
     """
-    A transaction that begins when no other one migrates these tables. Its lock ends with its connection at the latest.
+    Yield a transaction under the migration lock of these tables. The lock ends with its connection at the latest.
 
-    It polls, because a wait in the database would be cut short by lock timeouts.
+    It polls for the lock, because a wait in the database would be cut short by lock timeouts.
     """
     with engine.connect() as connection, ExitStack() as after_commit:
         scope = f"sqlqueue {schema or engine.dialect.default_schema_name}.{prefix}"
@@ -57,7 +57,7 @@ def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) ->
 
 def _second_connection(holder: sa.Connection) -> sa.Connection:
     """
-    A second connection to migrate on: building an index commits, which would end the lock.
+    Open a second connection to migrate on: an index build commits, which would release the migration lock of `holder`.
     """
     # This statement also ends the snapshot of the last one, which the build would wait for.
     holder.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = 0")

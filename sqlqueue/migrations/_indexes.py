@@ -31,8 +31,8 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
     """
     Yield an object that changes a table's indexes, concurrently if possible.
 
-    That commits the migration's transaction, since CONCURRENTLY cannot run in one. A table that nobody else can use
-    needs neither.
+    CONCURRENTLY cannot run in a transaction, so the migration's is committed first. A table that nobody else can use
+    gets plain DDL.
     """
     context = op.get_context()
     blocking = Indexes(op, table, schema, "")
@@ -86,9 +86,9 @@ def _autocommit(connection: sa.Connection) -> Iterator[None]:
 @contextmanager
 def _concurrently(op: Any, table: str, schema: str, local_settings: Mapping[str, str]) -> Iterator[Indexes]:
     """
-    Yield an object that waits `PATIENCE` for older transactions if the connection has a `lock_timeout`.
+    Yield `Indexes` that builds concurrently, and extends any `lock_timeout` to `PATIENCE` seconds.
 
-    A concurrent build waits for them without blocking anybody, so a short timeout only makes it fail.
+    Such a build waits for older transactions without blocking anybody, so a short timeout only makes it fail.
     """
     connection = op.get_bind()
     timeout = connection.exec_driver_sql("SHOW lock_timeout").scalar_one()
@@ -126,7 +126,7 @@ def _extended_timeout(connection: sa.Connection, before: str) -> Iterator[None]:
 
 class Indexes:
     """
-    The indexes of one table.
+    Creates, replaces and drops the indexes of one PostgreSQL table.
     """
 
     def __init__(self, op: Any, table: str, schema: str | None, concurrently: str) -> None:
@@ -172,7 +172,7 @@ class Indexes:
 
 class _RetryingIndexes(Indexes):
     """
-    Changes indexes concurrently without a setting of the session. It outlasts a short `lock_timeout` by trying again.
+    Changes indexes concurrently, and retries after lock timeouts, because behind a pooler SET cannot raise the timeout.
     """
 
     def __init__(self, op: Any, table: str, schema: str, watch: LockWatch | None) -> None:

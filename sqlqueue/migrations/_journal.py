@@ -17,7 +17,7 @@ DIGITS = 18  # the length of the number at the end of an entry's key
 
 def prefix_of(kind: str, key: str) -> str:
     """
-    The prefix of a key's entries. It has a fixed number of digits, so that they form one range in every collation.
+    The prefix of a key's journal entries. Its fixed number of digits makes them one range in every collation.
     """
     return f"{OWNER}:{int.from_bytes(blake2b(f'{kind}:{key}'.encode(), digest_size=16).digest()):039d}"
 
@@ -55,7 +55,7 @@ def restore_rows(connection: sa.Connection, prefix: str, schema: str | None) -> 
 
 def drop_journal(execute: Callable[[Any], object], prefix: str, schema: str | None) -> None:
     """
-    Delete the entries and the barrier.
+    Delete the journal's entries, and the holds that make older workers park the jobs of forwarded rows.
 
     A turn or a slot that is still forwarded becomes free, and a worker's repair hands it on.
     """

@@ -53,9 +53,9 @@ class LockWatch:
 
     def wants_restart(self) -> bool:
         """
-        Whether the last statement was cancelled only because it waited for the watch. Asking resets it.
+        Whether the last index build was cancelled only because it waited for our monitoring connection. Resets that.
 
-        A build that has seen the snapshot of a check would wait for the end of that connection's transaction.
+        A build that has seen a monitoring query's snapshot would wait until that connection's transaction ends.
         """
         if not self._was_in_the_way:
             return False

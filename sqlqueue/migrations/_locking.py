@@ -29,7 +29,7 @@ def alter_in_use(op: Any, tables: Sequence[str], schema: str | None, alter: Call
     Call `alter` with a short lock timeout until it succeeds. It must be safe to repeat.
 
     Raises:
-        UnusableDatabase: the tables were never free.
+        UnusableDatabase: the tables could not be locked in time.
     """
     context = op.get_context()
     is_postgresql = context.dialect.name == "postgresql"
@@ -104,7 +104,7 @@ def _try_on_mysql(connection: sa.Connection, alter: Callable[[], None]) -> None:
 
 def is_lock_error(error: Any) -> bool:
     """
-    A lock timeout or a deadlock. Migrations run on the application's driver, and each has the code in another place.
+    Whether any driver's error is a lock timeout or a deadlock. Migrations use the application's driver.
     """
     first = error.args[0] if error.args else None
     codes = [

@@ -87,7 +87,7 @@ class Resumable:
 
     def _rebuild_without(self, table: str, column: str) -> None:
         """
-        Copy a SQLite table, and keep its counter: the ids of failed jobs must not be used again.
+        Drop a column on old SQLite by copying its table. Keeps the id counter, as failed jobs' ids must not be reused.
         """
         connection = self._op.get_bind()
         master = sa.table("sqlite_master", sa.column("name"), sa.column("sql"), schema=self._schema)

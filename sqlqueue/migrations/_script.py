@@ -28,7 +28,7 @@ def operations_for(
     is_unused: bool = False,
 ) -> Resumable:
     """
-    What the steps from the version `start` to `end` get in place of `op`.
+    Wrap Alembic's `op` so that a migration from version `start` to `end` can be rerun after an interruption.
     """
     context = op.get_context()
     if context.as_sql and context.dialect.name == "postgresql" and not is_unused:
@@ -38,7 +38,7 @@ def operations_for(
 
 class Script(Resumable):
     """
-    Stands in for `alembic.op`, and remembers what each statement should have achieved.
+    Stands in for `alembic.op` in a PostgreSQL script, and collects SQL conditions that verify each statement's effect.
     """
 
     def __init__(self, op: Any, prefix: str, schema: str | None, start: int, end: int) -> None:
@@ -82,7 +82,8 @@ class Script(Resumable):
 
     def run_checked(self, *statements: str) -> None:
         """
-        Execute the statements together, or raise an error, which also keeps Alembic from recording its revision.
+        Emit SQL that runs these statements together, or raises if an earlier one failed, so Alembic records no
+        revision.
         """
         # No line of the block ends with a semicolon, since simple clients split a script there.
         cases = "".join(
@@ -112,9 +113,9 @@ class Script(Resumable):
 
 class ScriptedIndexes:
     """
-    `Indexes` for a script.
+    Writes concurrent index changes into an offline SQL script.
 
-    A concurrent drop cannot be conditional, so it only gets an index that a checked statement has renamed.
+    A concurrent drop cannot be conditional, so an index is first renamed, if all earlier statements worked.
     """
 
     def __init__(self, script: Script, table: str) -> None:

@@ -1,6 +1,5 @@
 """
-Finds the locks and settings of an Alembic transaction on PostgreSQL, which a concurrent index build would end or wait
-for.
+Finds the locks and settings of Alembic's transaction on PostgreSQL, which a concurrent build would end or wait for.
 """
 
 from __future__ import annotations
@@ -31,9 +30,9 @@ IS_LOCKED = """
 
 def is_under_lock(op: Any) -> bool:
     """
-    Whether replicas seem to migrate one after another, under a lock.
+    Whether the application seems to hold a lock of its own so that its instances migrate one at a time.
 
-    A commit may end it, and a concurrent build deadlocks with those who wait for it.
+    A commit may release that lock, and a concurrent index build deadlocks with its waiters.
     """
     context = op.get_context()
     connection = op.get_bind()
@@ -46,7 +45,7 @@ def is_under_lock(op: Any) -> bool:
 
 def shares_session(connection: sa.Connection) -> bool:
     """
-    Whether a pooler may give the session to others. PgBouncer makes up the process id that it tells at login.
+    Whether a pooler may give the server session to other clients. PgBouncer is detected by its made-up pid at login.
     """
     driver: Any = connection.connection.driver_connection
     if hasattr(driver, "get_server_pid"):  # asyncpg

@@ -21,7 +21,7 @@ UNPREFIXED = "once="
 
 def upgrade(op: Resumable, prefix: str, schema: str | None) -> None:
     """
-    Change the tables. Safe to repeat after an interruption. Follow it with `upgrade_keys`.
+    Alter the tables of release 0.1 to version 1. Safe to repeat. Follow it with `upgrade_keys`.
     """
     if op.may_have_column(f"{prefix}jobs", "fair_by"):
         # Version 1 creates both again: the first without fair_by, the second as a partial index.
@@ -43,14 +43,14 @@ def upgrade(op: Resumable, prefix: str, schema: str | None) -> None:
 
 def upgrade_keys(op: Any, prefix: str, schema: str | None, *, mixed: bool = False) -> None:
     """
-    Rename `once:key` to `once:/key`, and the state of tripped circuit breakers.
+    In the keys table, rename `once:key` to `once:/key`, and tripped circuit breakers from `open` to `closed`.
 
     Run it in the transaction that records the version.
 
     Hashed keys cannot be renamed. `Queue.once` looks for them under their old names.
 
     Args:
-        mixed: version 1 has written keys, too, because somebody else has changed the tables.
+        mixed: some keys have the new form already, because somebody else has migrated the tables.
     """
     keys = _keys(prefix, schema)
     is_old = _starts(keys, ONCE) & ~_starts(keys, f"{ONCE}sha256:")

@@ -21,7 +21,7 @@ COLUMNS = [(table, column) for table in ("failed_jobs", "jobs") for column in ("
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Add the columns and tables.
+    Add version 2's columns and tables.
     """
 
     def create(name: str, *columns: sa.Column[Any]) -> None:
@@ -104,7 +104,7 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
 def downgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Drop them, with what they hold.
+    Drop version 2's columns and tables, with their data.
     """
 
     def drop_columns() -> None:

@@ -28,7 +28,7 @@ LANES = "(queue, priority, GREATEST(available_at), (id + 0)) WITH (fillfactor = 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Add the column and its index, and replace the index of ready jobs.
+    Add `fair_key` and its index. On PostgreSQL, make the index of ready jobs partial.
     """
     jobs = f"{prefix}jobs"
     tables = [f"{prefix}{name}" for name in TABLES]
@@ -55,7 +55,7 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
 def downgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Restore the index of ready jobs, and drop the keys.
+    Restore the full index of ready jobs, and drop `fair_key`.
     """
     jobs = f"{prefix}jobs"
     tables = [f"{prefix}{name}" for name in TABLES]

@@ -15,7 +15,7 @@ from .v1 import BIG_ID, MOMENT, OPTIONS, TEXT, ascii_text
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Add the tables.
+    Add the steps and signals tables.
     """
     steps = f"{prefix}steps"
     signals = f"{prefix}signals"
@@ -57,7 +57,7 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
 def downgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
-    Drop them, with what they hold.
+    Drop the steps and signals tables.
     """
     for name in ("signals", "steps"):
         op.drop_table(f"{prefix}{name}", schema=schema)

@@ -19,7 +19,7 @@ DEFAULT_PORTS = (5432, 3306)
 
 class Likeness(IntEnum):
     """
-    How much two engines have in common.
+    How certain it is that two engines reach the same tables.
 
     At one address, the user and the options of a URL may still select different schemas.
     """
@@ -56,7 +56,7 @@ def is_same_address(source: sa.URL | sa.Engine | None, url: sa.URL) -> bool:
 
 def _address(url: sa.URL) -> object:
     """
-    Where a database is, whatever the driver and user. None for one in memory, which no other engine sees.
+    A URL's server and database name, or its SQLite file. None for one in memory, which no other engine sees.
     """
     if not has_server(url):
         return None if not url.database or url.database == ":memory:" else Path(url.database).resolve()

@@ -31,7 +31,7 @@ DIALECT_ARGUMENTS = ("context", "client_flag")
 
 def connect_to_url(engine: Engine, database: Database) -> None:
     """
-    Set up an engine that was made from a URL alone.
+    Give an engine that was made from a URL alone a connect timeout, and a warning about slow connects.
     """
 
     @event.listens_for(engine, "do_connect")
@@ -77,7 +77,7 @@ class _TimeLimitedPool(sa.Pool):
 
 def connect_like(engine: Engine, database: Database, source: Engine) -> None:
     """
-    Set up an engine to translate the arguments of the application's engine.
+    Make `engine` connect with the arguments of the application's engine `source`, translated for our driver.
 
     They are read at each connect, since passwords rotate.
     """
@@ -98,7 +98,7 @@ def connect_like(engine: Engine, database: Database, source: Engine) -> None:
 
 def _as_connection_error(driver: Any, error: Exception) -> Exception:
     """
-    The driver's error for a lost server, so that a worker survives an outage of the service that issues passwords.
+    Wrap an error as the driver's connection error, so that a worker survives an outage of a password service.
     """
     wrapped: Exception = driver.OperationalError(f"connection failed: {type(error).__name__}: {error}")
     return wrapped
@@ -146,7 +146,7 @@ def _open(database: Database, connect: Connect, args: Sequence[Any], arguments: 
 
 class _Captured(BaseException):
     """
-    Ends an attempt to connect once its arguments are known.
+    Aborts a dummy connect once the driver's arguments are captured.
 
     Not an Exception, which a listener that retries would catch.
     """

@@ -74,7 +74,7 @@ class OwnEngine:
 
     def close(self) -> None:
         """
-        Close the connections. The next one that is needed is opened anew.
+        Close the connections. The engine reconnects on demand.
         """
         if self._engine is not None:
             self._engine.dispose()

@@ -20,7 +20,7 @@ INSTRUMENTATION = "opentelemetry.instrumentation.utils"
 @contextmanager
 def uninstrumented(block: AbstractContextManager[None]) -> Iterator[None]:
     """
-    Enter a block, without instrumentation if it is the worker's own work.
+    Enter `block`, and suppress OpenTelemetry's instrumentation if this is the worker's own work and not a job's.
 
     Whole threads must not be wrapped: they also run listeners, and an engine that is made inside is never instrumented.
     """

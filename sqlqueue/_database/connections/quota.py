@@ -38,7 +38,7 @@ class Urgency(IntEnum):
 
 class ConnectionQuota:
     """
-    Lets threads wait for each other's transactions. The most urgent one goes first, then the one that came first.
+    Caps a worker's connections by making threads wait before a transaction. They go by urgency, then by arrival.
 
     Args:
         is_quiet: whether the worker holds so few jobs that its threads lose nothing by sharing one connection.
@@ -92,8 +92,8 @@ class ConnectionQuota:
 
     def _has_room(self, urgency: Urgency) -> bool:
         """
-        Whether the budget allows this transaction. Maintenance and controls may block, so they never fill the budget
-        alone.
+        Whether `BUSY_CONNECTIONS` allows one more transaction. Maintenance and controls may block, so they never use up
+        all connections by themselves.
         """
         free = BUSY_CONNECTIONS - self._in_use()
         if free != 1:

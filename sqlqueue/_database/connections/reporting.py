@@ -31,9 +31,9 @@ class OutOfTime(Exception):
 
 def reporting(read: Run, seconds: float | None = None) -> Run:
     """
-    Wrap a function that runs read-only transactions.
+    Wrap `read`, which runs read-only transactions, so that they may scan whole tables.
 
-    All of them together may take `seconds` from now on; then they raise OutOfTime.
+    All of them together may take `seconds` from now on, and then raise OutOfTime.
     """
     deadline = math.inf if seconds is None else time.monotonic() + seconds
 

@@ -1,5 +1,5 @@
 """
-Notices which connections the application's sessions use. Every transaction pays for this listener, so it is shared.
+Notices which connections the application's sessions use, with one shared listener, as each slows every transaction.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ def producer_connection(session: object, tables: Tables, method: str, shard: str
         shard: which connection of a ShardedSession.
 
     Raises:
-        TypeError: not a session or connection, or one for the asynchronous twin of `method`.
+        TypeError: not a session or connection, or async while `method` is not, or the reverse.
         NotTransactional: what is written there would not commit and roll back with the caller's work.
     """
     own: Any = session() if isinstance(session, scoped_session) else session
@@ -58,7 +58,7 @@ def producer_connection(session: object, tables: Tables, method: str, shard: str
     if isinstance(own, sa.Connection):
         connection = own
     else:
-        # The bind is passed on, as a router that is asked again may answer at random.
+        # The bind is passed on, as a custom `get_bind` may pick another one the next time.
         connection = own.connection(bind_arguments={"bind": jobs_bind(own, tables, shard)})
     zope.mark_changed(own)
     if connection.in_transaction():
@@ -117,8 +117,8 @@ def _advice_for_two_engines(session: Session) -> str:
 
 def fixed_bind(session: Session) -> sa.Engine | sa.Connection | None:
     """
-    The bind of a session, unless the session may go elsewhere: by a router, or by a listener that sets the
-    `search_path`.
+    A session's bind, or None if a custom `get_bind`, execution options or a listener that sets the `search_path` may
+    redirect its statements.
     """
     modules = (getattr(listener, "__module__", "") for listener in session.dispatch.after_begin)
     has_listener = any(not module.startswith("sqlqueue.") for module in modules)
@@ -131,7 +131,7 @@ def _has_router(session: Session) -> bool:
 
 def _is_only_engine_of_flask(session: Any, bind: sa.Engine | sa.Connection) -> bool:
     """
-    Whether Flask-SQLAlchemy's own router has no other engine to choose, so that it need not be asked about each model.
+    Whether this is a Flask-SQLAlchemy session with a single engine, so `get_bind` need not be called for each model.
     """
     flask = sys.modules.get("flask_sqlalchemy.session")
     if flask is None or getattr(session.get_bind, "__func__", None) is not flask.Session.get_bind:
@@ -185,7 +185,7 @@ def pinned(made: Any, shard: str, engine: Any) -> Iterator[None]:
 
 def _binds_of_classes(session: Session) -> list[tuple[Any, Any]]:
     """
-    Ask a session with a router of its own, as Flask-SQLAlchemy's, where it writes each class.
+    Each mapped class, with the bind that a custom `get_bind`, such as Flask-SQLAlchemy's, chooses for its writes.
     """
     found: list[tuple[Any, Any]] = []
     for mapper in (mapper for registry in _all_registries() for mapper in registry.mappers):
@@ -202,7 +202,7 @@ def _update(tables: Tables) -> sa.Update:
 
 def check_session(session: object, method: str) -> None:
     """
-    Check the first argument of `method`, which may be asynchronous.
+    Check that a queue method's session argument is async if the method's name ends in `_async`, and sync otherwise.
 
     Raises:
         TypeError: it is not the kind of session or connection that the method takes.
@@ -238,7 +238,7 @@ def check_async(session: object, method: str) -> Any:
 
 def session_first(method: F) -> F:
     """
-    Check the session of a queue's method before Python counts the arguments.
+    Decorate a Queue method to check that its first argument is a session, before Python counts the arguments.
 
     A caller who has forgotten the session would be told that the last argument is missing.
     """

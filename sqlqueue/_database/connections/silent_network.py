@@ -1,5 +1,5 @@
 """
-Ends waits for an answer that will never come.
+Breaks database connections that wait for a response that will never come.
 
 Keepalive probes do not notice a proxy that confirms packets and forwards nothing, and a plain deadline would end a
 statement that needs an hour. So when a connection has been silent for a while, a new connection asks the server whether
@@ -37,10 +37,10 @@ TICK = 2.5
 """Seconds. Silence is counted in ticks of the watching thread, so it does not grow while the process is frozen."""
 ASK_AFTER = 6
 DEADLINE = 8
-"""Ticks after which a wait of the queue's own ends, unless the server has said that it is working."""
+"""Ticks after which the queue's own silent connection is closed, unless the server reports it as busy."""
 REPORT_DEADLINE = 240
 """The deadline for statements that may take long, such as reports."""
-IN_TRANSIT = 2  # ticks that the answer of a session may need
+IN_TRANSIT = 2  # ticks that a response may take to arrive
 MAX_RETRANSMISSIONS = 7  # about half a minute, as the pauses double from 0.2 s
 MAX_TRIES = 240  # to end a discarded session, one in each tick
 SESSION = "sqlqueue_session"
@@ -61,7 +61,7 @@ class Pooled(Protocol):
 @dataclass(slots=True, eq=False)
 class PendingIO:
     """
-    A thread or task that waits for the database.
+    One wait of a thread or asyncio task for the database's response, which a `SilenceWatch` monitors.
 
     As a context manager it covers the connection that the block takes from the queue's pool.
     """
@@ -96,11 +96,11 @@ class PendingIO:
 
     def count(self) -> None:
         """
-        Count one more interval of silence, or start over if data has moved.
+        Count one more interval without network traffic, or reset the count if bytes were sent or received.
         """
         if self.has_moved() or self.dbapi_connection is None:  # connecting has its own timeout
             self.ticks = 0
-        elif self.has_loop_run:  # else the answer may be lying in the buffer of a blocked event loop
+        elif self.has_loop_run:  # else the response may be in the buffer of a blocked event loop
             self.ticks += 1
             if self.loop is not None:
                 self.has_loop_run = False
@@ -119,7 +119,7 @@ own_wait: contextvars.ContextVar[PendingIO | None] = contextvars.ContextVar("sql
 
 class SilenceWatch:
     """
-    Watches the waits for one database, in a thread that runs while there are any.
+    Breaks connections to one database that hang without a response. Its thread runs only while I/O is pending.
 
     Args:
         engine: returns the queue's own engine.
@@ -143,7 +143,7 @@ class SilenceWatch:
 
     def add(self, wait: PendingIO) -> None:
         """
-        Start watching. The caller has to remove the wait from `waits` when the answer has come.
+        Start monitoring pending I/O. The caller must remove it from `waits` when the response arrives.
         """
         self.waits[wait] = None
         self._is_used = True
@@ -152,23 +152,23 @@ class SilenceWatch:
 
     def discard(self, session: ServerSession) -> None:
         """
-        End the session of a connection that was closed.
+        Have the monitoring thread terminate the server session of a closed connection.
 
-        The server may not have heard of that, and would keep its locks.
+        The server may have missed the close, and would keep the session's locks.
         """
         self._discarded[session] = MAX_TRIES
         self._start()
 
     def end_discarded(self) -> None:
         """
-        End the discarded sessions now, before the process exits.
+        Terminate the server sessions of closed connections now, before the process exits.
         """
         if self._discarded:
             self._inquire(PendingIO(self), ())
 
     def close(self) -> None:
         """
-        Stop the thread, unless somebody waits. The next wait starts it again.
+        Stop the monitoring thread unless I/O is pending. The next I/O restarts it.
         """
         self._discarded.clear()
         self.rest()

@@ -38,7 +38,7 @@ RETRY_PAUSE = 0.02
 
 class Transactions:
     """
-    Runs functions in short transactions, and again after a conflict.
+    Runs functions in short transactions on the queue's own engine, and retries them after a deadlock or the like.
     """
 
     def __init__(self, source: URL | Engine) -> None:
@@ -64,7 +64,7 @@ class Transactions:
         self, connection: sa.Connection | None = None, *, is_push: bool = False
     ) -> AbstractContextManager[None]:
         """
-        Limit the waits on one of the queue's own connections: the given one, or the one that the block checks out.
+        Break the given connection, or the one that the block checks out, if it hangs without a response.
 
         All of a worker's own statements are inside such a block, so it also keeps them out of traces.
         """
@@ -105,7 +105,7 @@ class Transactions:
         """
         Run a function in a transaction, and retry it after a deadlock, a lock timeout or a serialization failure.
 
-        `kind_of` calls these conflicts. The function also runs again if the connection is lost before the COMMIT.
+        `kind_of` calls these errors conflicts. A retry also follows if the connection is lost before the COMMIT.
 
         Args:
             reads: the function changes nothing, so it needs no write lock and can always be repeated.
@@ -152,7 +152,7 @@ class Transactions:
         """
         Yield a connection in autocommit mode.
 
-        Each job may send such a statement, and a checkout costs as much. So the pool keeps the connection if it can.
+        Each job may need one, and a checkout costs as much as a statement. So it stays checked out if the pool allows.
         """
         engine = self._own.get()
         pool = engine.pool

@@ -1,5 +1,5 @@
 """
-Reports the pending I/O of an engine to a `SilenceWatch`, and marks the server sessions of its connections.
+Reports an engine's pending I/O to a `SilenceWatch`, and tags its server sessions with locks that name their owner.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ abandoned_marks: set[tuple[str, str | None]] = set()
 """
 Names and shards of this process's workers that could not deregister.
 
-Other workers are going to end the sessions with their marks.
+Other workers will terminate their server sessions.
 """
 
 _installing = threading.Lock()
@@ -53,7 +53,7 @@ if hasattr(os, "register_at_fork"):  # not on Windows
 
 def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
-    Set up the queue's own engine, so that the `PendingIO` of a transaction gets its connection before the first use.
+    Make the queue's own engine tag its server sessions, and tell the current `PendingIO` its connection before any use.
     """
     if not has_server(engine.url):
         return engine
@@ -91,7 +91,7 @@ def _note_entry(record: ConnectionPoolEntry) -> None:
 
 def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
-    Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
+    Monitor an engine for hung connections, and tag their server sessions with the worker's name. Only inside jobs.
     """
     attributes = vars(engine.dialect)
     if "sqlqueue_watch" not in attributes and has_server(engine.url):
@@ -105,7 +105,7 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
 
 def _watched_checkout(check_out: Callable[[sa.Engine], sa.PoolProxiedConnection]) -> Callable[..., Any]:
     """
-    Watch the checkouts of jobs, in which a pool's listeners may wait on a silent connection or swallow `JobTimeout`.
+    Wrap `Engine.raw_connection` to monitor jobs' checkouts, where a pool listener may hang or swallow `JobTimeout`.
     """
 
     @wraps(check_out)
@@ -200,7 +200,7 @@ def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any
 
 class _Marker:
     """
-    Marks the sessions of one engine, until it finds that they cannot be marked.
+    Tags an engine's server sessions with a lock that names their owner, until it detects a pooler.
     """
 
     def __init__(self, engine: sa.Engine) -> None:

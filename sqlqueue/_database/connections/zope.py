@@ -32,7 +32,7 @@ def remember(session: Session, connection: sa.Connection) -> None:
 
 def mark_changed(writer: Session | sa.Connection) -> None:
     """
-    Tell the transaction manager about a write.
+    Tell zope.sqlalchemy that a session has written.
 
     It notices only the ORM's writes, so it would roll back a transaction with nothing but a push, and report a commit.
     """
@@ -76,7 +76,7 @@ def refuse_managed(session: object) -> None:
 
 def _events_of(session: Session) -> Any:
     """
-    What `zope.sqlalchemy.register` has returned for this session or its factory. None if it is not registered.
+    The `ZopeTransactionEvents` with which this session or its factory is registered, or None.
     """
     if not is_loaded():
         return None

@@ -1,5 +1,5 @@
 """
-The interface to a database, with the implementation that most of them share.
+The interface to a database, and its default implementation.
 
 Each database has a class of its own for the rest.
 """
@@ -69,11 +69,10 @@ LOCK_WAIT = 5
 @lru_cache(maxsize=512)
 def text(statement: str, *columns: str) -> Any:
     """
-    A statement as text, parsed only once.
+    Parse SQL into a cached `sa.text`.
 
     Args:
-        columns: the names of the columns that it returns. Without them SQLAlchemy works them out at each execution, for
-            30 µs.
+        columns: the names of its result columns. They save SQLAlchemy 30 µs in each execution.
     """
     parsed = sa.text(statement)
     return parsed.columns(*(sa.column(name) for name in columns)) if columns else parsed
@@ -95,8 +94,7 @@ def not_among(ids: Sequence[int]) -> str:
 
 def schema_of(engine: Engine | sa.Connection, table: sa.Table) -> str | None:
     """
-    The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to
-    reflection.
+    A table's schema after `schema_translate_map`, which SQLAlchemy applies neither to text nor to reflection.
     """
     schemas: Mapping[str | None, str | None] = engine.get_execution_options().get("schema_translate_map") or {}
     return schemas.get(table.schema, table.schema)
@@ -119,19 +117,19 @@ class Untranslatable(Exception):
 
 class ListenerLost(Exception):
     """
-    The connection of a listener is gone.
+    The connection that listens for new jobs is lost.
     """
 
 
 class CannotListen(Exception):
     """
-    A listener would never hear anything on this connection.
+    This connection would never receive notifications of new jobs, as behind a pooler.
     """
 
 
 class Subscriber(NamedTuple):
     """
-    The worker for which a listener listens.
+    A worker that listens for new jobs.
     """
 
     name: str
@@ -141,20 +139,20 @@ class Subscriber(NamedTuple):
 
 class Listener(Protocol):
     """
-    Listens for new jobs. For one thread.
+    Tells an idle worker of new jobs. Not thread-safe.
     """
 
     @property
     def connection(self) -> sa.Connection | None:
         """
-        A connection in autocommit mode, to mark the worker as asleep and to claim what a notification has named.
+        A connection in autocommit mode, to mark the worker as asleep and to claim announced jobs.
 
         None where this is not needed.
         """
 
     def wait(self, timeout: float, known: News = News.NONE) -> News:
         """
-        Wait for news that is more urgent than `known`, or until the wakeup socket can be read. Returns what was heard.
+        Wait for a notification more urgent than `known`, or the wakeup socket. Returns the highest urgency received.
 
         Raises:
             ListenerLost: nothing more will be heard.
@@ -162,7 +160,7 @@ class Listener(Protocol):
 
     def announced(self) -> list[tuple[str, int]]:
         """
-        The lanes (queue, priority) that notifications have named since the last call, unless for another worker.
+        The lanes announced since the last call, except in notifications addressed to another worker.
         """
 
     def close(self) -> None:
@@ -173,7 +171,7 @@ class Listener(Protocol):
 
 class Database(ABC):
     """
-    One kind of database. `database_of` finds the right one.
+    The SQL and behaviour specific to one database product. `database_of` finds the instance.
     """
 
     title: ClassVar[str]
@@ -219,13 +217,13 @@ class Database(ABC):
 
     def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
         """
-        The options of another driver's URL, for our driver.
+        Translate the query options of another driver's URL for our driver.
         """
         return query
 
     def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
         """
-        Another driver's connection arguments, for our driver. Connect inside the block.
+        Yield another driver's connect arguments, translated for ours. They are valid only inside the block.
 
         Raises:
             Untranslatable: the connection would lead elsewhere, or be less secure.
@@ -234,7 +232,7 @@ class Database(ABC):
 
     def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
         """
-        Connect with our driver, and give up on a server that does not answer.
+        Connect with our driver and a timeout.
         """
         return connect(*args, **arguments)
 
@@ -251,7 +249,7 @@ class Database(ABC):
 
     def use_autocommit(self, connection: sa.Connection) -> None:
         """
-        Put one of the queue's own connections into autocommit mode, which saves the round trips of a transaction.
+        Put one of the queue's own connections into autocommit mode, which saves round trips.
         """
         connection.execution_options(**{AUTOCOMMIT: True})
 
@@ -290,7 +288,7 @@ class Database(ABC):
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
-        Send statements of ours on a connection of the application's in this block.
+        Must surround the queue's statements on an application's connection.
         """
         follow_failovers(connection.engine)
         return nullcontext()
@@ -320,15 +318,15 @@ class Database(ABC):
 
     def guard(self, connection: sa.Connection) -> None:
         """
-        Protect the transaction of a transactional handler against errors after which its connection must not be used.
+        Invalidate a transactional handler's connection after an error that makes it unsafe, such as a failover.
         """
         follow_failovers(connection.engine)
 
     def remembers_reads(self, connection: sa.Connection) -> bool:
         """
-        Whether this transaction conflicts with those that write to a table or an index page that it has read.
+        Whether this transaction conflicts with writers of any table or index page that it has read (SERIALIZABLE).
 
-        Then find rows `BY_CTID`.
+        If so, find rows by PostgreSQL's ctid.
         """
         return False
 
@@ -340,26 +338,25 @@ class Database(ABC):
 
     def avoiding_sorts(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
-        Inside the block, take an order from its index also where the table was empty when its statistics were taken.
+        Inside the block, make ORDER BY use an index, even if the statistics say that the table is empty.
         """
         return nullcontext()
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         """
-        Whether changing a row fails in this transaction if another one has changed it since.
+        Whether changing a row fails in this transaction if another has changed it since the snapshot.
         """
         return False
 
     def plan_comment(self) -> str:
         """
-        A comment for statements on connections of the application, where the server keeps plans for too long.
+        A changing SQL comment that forces a new plan on the application's connections. Empty where not needed.
         """
         return ""
 
     def commit_without_flush(self) -> str:
         """
-        A true condition that lets the statement's transaction commit without waiting for the disk, where the server
-        allows that.
+        An always-true SQL condition that, where possible, lets its transaction commit without waiting for the disk.
         """
         return "1 = 1"
 
@@ -371,13 +368,13 @@ class Database(ABC):
 
     def storable(self, connection: sa.Connection, text: str) -> str:
         """
-        The text, without what this database cannot store.
+        Escape the characters that this database cannot store.
         """
         return text
 
     def max_row_bytes(self, connection: sa.Connection) -> tuple[int, str]:
         """
-        How large the values of one row can be, and why.
+        The size limit for one row's values, and its reason for error messages.
         """
         return 250 * 2**20, "a worker has to hold them in memory"
 
@@ -390,7 +387,7 @@ class Database(ABC):
     @abstractmethod
     def reporting(self, connection: sa.Connection, milliseconds: int | None) -> AbstractContextManager[None]:
         """
-        Inside the block, statements may read whole tables, and are interrupted after this time.
+        Inside the block, allow table scans, and interrupt statements after `milliseconds`.
         """
 
     def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
@@ -401,19 +398,19 @@ class Database(ABC):
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         """
-        Find settings and states of this database that cause trouble. Returns each with what to do about it.
+        For `doctor`: yield each problem with this database's settings or state, and its fix.
         """
         yield from ()
 
     def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
         """
-        Like `findings`, for the transactions that have kept the server from removing old rows for a minute.
+        Yield a problem and its fix for each transaction that has blocked the cleanup of dead rows for a minute.
         """
         yield from ()
 
     def text_literal(self, text: str) -> str:
         """
-        ASCII text as SQL that means the same under all settings of a session.
+        Quote ASCII text as a SQL literal that no session setting affects.
         """
         return "'" + text.replace("'", "''") + "'"
 
@@ -425,21 +422,19 @@ class Database(ABC):
 
     def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
         """
-        The other schemas of this database in which the user can read tables of these names.
+        The other schemas of this database in which the user can read tables named like the queue's.
         """
         return ()
 
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
         """
-        The number of the oldest transaction whose dead rows have to be kept, and that of the next one, where
-        `walks_dead_rows`.
+        On PostgreSQL, the oldest transaction id that a snapshot still needs, and the next id to be assigned.
         """
         return 0, 0
 
     def writers(self, connection: sa.Connection, table: sa.Table) -> set[str | None]:
         """
-        Identifies the open transactions that write to a table, where `walks_dead_rows`. None stands for any that cannot
-        be identified.
+        On PostgreSQL, the ids of the open transactions that write to a table. None stands for unidentifiable ones.
         """
         return {None}
 
@@ -456,9 +451,9 @@ class Database(ABC):
         self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False
     ) -> tuple[Query, sa.FromClause]:
         """
-        A query without columns that joins the table to `json_rows(types)`, and those rows.
+        Join a table by id to rows passed as JSON. Returns a SELECT without columns, and the JSON rows' alias.
 
-        Their first column is the id, and the parameter `ids` repeats it.
+        Their columns are `types`, with the id first. The parameter `ids` must list the same ids.
 
         Args:
             by_ctid: find the only row by the parameter `ctid`. See `remembers_reads`.
@@ -486,7 +481,7 @@ class Database(ABC):
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
-        Like `lock`, for the rows whose primary keys are in the parameter `ids`, in this order.
+        Make a query lock the rows whose primary keys are in the parameter `ids`, in key order, as `lock` does.
         """
         (key,) = table.primary_key.columns
         return self.lock(query.where(self.among(key)).order_by(key), wait=wait)
@@ -499,9 +494,9 @@ class Database(ABC):
 
     def replicate_locks(self, connection: sa.Connection, table: sa.Table, keys: Collection[str]) -> None:  # noqa: B027
         """
-        Where locks are local, make this transaction conflict with any on another node that changes these locked rows.
+        On Galera, make this transaction conflict with any on another node that changes these locked rows.
 
-        The rows are those of keys or turns. They keep their values.
+        The rows are in the keys or the turns table, and keep their values.
         """
 
     def delete_by_key(self, table: sa.Table) -> sa.Executable:
@@ -544,7 +539,7 @@ class Database(ABC):
         condition: str | None,
     ) -> Sequence[Any]:
         """
-        Lock the first due jobs of each key that meet the SQL `condition`, passing over locked ones.
+        Lock the first due jobs of each fair key that meet the SQL `condition`, skipping locked ones.
 
         Returns their ids and keys.
         """
@@ -579,12 +574,12 @@ class Database(ABC):
         update: tuple[str, ...] = (),
     ) -> None:
         """
-        Insert those of the rows whose keys are not there.
+        Insert the rows whose primary keys do not exist yet.
 
-        Waits for open transactions that have inserted the same keys, so let all callers order their rows by key.
+        Waits for open transactions that have inserted the same keys, so sort the rows by key.
 
         Args:
-            update: the columns to change where the key is there.
+            update: the columns to overwrite in existing rows.
         """
         self._insert_rows(connection, table, rows, update)
 
@@ -611,7 +606,7 @@ class Database(ABC):
 
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
         """
-        Insert rows. A key that is taken is an error.
+        Insert rows. A duplicate key is an error.
         """
         connection.execute(sa.insert(table), rows)
 
@@ -619,25 +614,25 @@ class Database(ABC):
         self, connection: sa.Connection, table: sa.Table, keys: Sequence[str], *, locks_taken: bool
     ) -> set[str]:
         """
-        A shortcut of `insert_if_absent` for many rows with nothing but a key.
+        Insert rows that have only a primary key, in one statement, and skip existing ones.
 
         Returns the keys that it has inserted. A database without such a shortcut inserts nothing.
 
         Args:
-            locks_taken: also lock the rows of the keys that are there, in the same order.
+            locks_taken: also lock the existing rows, in the same order.
         """
         return set()
 
     def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
         """
-        INSERT … SELECT, by the labels of the source, that overwrites rows with the same primary key.
+        An INSERT … SELECT into the columns named by `source`'s labels, which overwrites rows with the same primary key.
         """
         names = source.selected_columns.keys()
         return on_conflict(self.insert(table).from_select(names, source), names)
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
-        `insert_if_absent` for callers that are going to change the row if it is there.
+        Insert a row unless it exists, for a caller that then changes it. True if it is known to be new.
         """
         return self.insert_if_absent(connection, table, values)
 
@@ -650,7 +645,7 @@ class Database(ABC):
     @abstractmethod
     def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str | None:
         """
-        The SQL with which an operator raises a counter that is below this id. None if it only seems to be.
+        The SQL with which an operator raises a table's id counter to `used`. None if it only seemed to be lower.
         """
 
     def set_id_sequence(self, connection: sa.Connection, table: sa.Table, last: int) -> bool:
@@ -670,14 +665,14 @@ def find_lanes_by_recursion(
     connection: sa.Connection, jobs: str, queues: Sequence[str], *, now: str, next_at: str, seeks_rows: bool = True
 ) -> Sequence[Any]:
     """
-    Hop from the last lane to the one before it, an index seek each, in every queue or in the whole index.
+    Find the lanes of these queues, or of all, with a recursive CTE that does one index seek for each lane.
 
-    The recursion never joins the table: PostgreSQL would read a whole backlog for each hop if it had last counted an
-    empty table.
+    The recursion never joins the jobs table: PostgreSQL would read a whole backlog for each lane if its statistics
+    showed an empty table.
 
     Args:
         jobs: the table, quoted.
-        now, next_at: the clock, and how `available_at` is read.
+        now, next_at: SQL for the current time, and for reading `available_at`.
         seeks_rows: the server finds `(queue, priority) < (…)` in the index. Otherwise it would read the rest of the
             queue for it.
     """
@@ -741,7 +736,7 @@ def driver_connection(connection: sa.Connection) -> Any:
 
 def commits_each_statement(connection: sa.Connection) -> bool:
     """
-    Whether the write that a connection has just sent is committed already. It may lead to any kind of database.
+    Whether the write that a connection has just sent is committed already. Works with any database.
     """
     is_open = getattr(connection.connection.driver_connection, "in_transaction", None)  # SQLite's drivers
     return is_open is False or _in_autocommit(connection.connection.dbapi_connection)

@@ -21,7 +21,7 @@ MIGRATE = "run «sqlqueue migrate», also in an Alembic project"
 
 def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    Citus refuses many of the queue's statements on tables that it distributes or manages.
+    Report queue tables that Citus distributes or manages. It refuses many of our statements on those.
     """
     if not has_citus(connection):
         return None
@@ -41,7 +41,7 @@ def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str,
 
 def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    Find a layout in which jobs run, but do not commit atomically with writes to a data node.
+    Report a Citus setup in which the queue works, but does not commit atomically with writes to a data node.
     """
     layout = find_layout(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     if layout is None or not layout.has_data_nodes:
@@ -66,7 +66,7 @@ def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str,
 
 def find_missing_identity(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
     """
-    Check that the triggers' table has a replica identity.
+    Report if the empty table with which our triggers force two-phase commits lacks a replica identity.
 
     That matters without data nodes too, as the triggers still fire.
     """

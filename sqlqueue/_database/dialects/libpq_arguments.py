@@ -64,7 +64,7 @@ SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 
 def query_for_libpq(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Translate the options of a URL.
+    Translate a URL's query options for libpq.
     """
     options = {"sslmode" if re.fullmatch(r"(?i)ssl[-_]?mode", name) else name: value for name, value in query.items()}
     if driver in ("asyncpg", "pg8000"):
@@ -83,7 +83,7 @@ def query_for_libpq(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
 @contextmanager
 def for_libpq(driver: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """
-    Translate the arguments of a driver's `connect`. They may name a file that exists only inside the block.
+    Yield a driver's connect arguments, translated for libpq. They may name a file that exists only inside the block.
     """
     if driver not in ("asyncpg", "pg8000"):
         arguments = {name: value for name, value in given.items() if name not in PSYCOPG_ONLY}
@@ -163,7 +163,7 @@ def _parse_dsn(dsn: str) -> dict[str, Any]:
 @contextmanager
 def _like_context(context: ssl.SSLContext, arguments: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     """
-    The parameters with which libpq checks a server as the context does.
+    Yield the TLS parameters with which libpq verifies a server as this SSLContext does.
     """
     tls = {"sslmode": "require", "gssencmode": "disable"}  # libpq would prefer GSSAPI to TLS, whatever sslmode says
     if context.minimum_version >= ssl.TLSVersion.TLSv1_3:
@@ -181,7 +181,7 @@ def _like_context(context: ssl.SSLContext, arguments: Mapping[str, Any]) -> Iter
 
 def _trusted(context: ssl.SSLContext, arguments: Mapping[str, Any]) -> list[bytes]:
     """
-    The certificates that a context trusts.
+    The certificates that an SSLContext trusts.
 
     It lists those of a `capath` only after a handshake has used them, and never a pinned certificate that is not a
     CA's. A handshake with the server reveals both.

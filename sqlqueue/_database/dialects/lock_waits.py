@@ -34,7 +34,7 @@ class LockWaits(NamedTuple):
 
 def lock_waits(connection: sa.Connection, sessions: Set[int]) -> LockWaits:
     """
-    Find out which of these sessions holds up a statement. Their waits for each other do not count.
+    Find out which of these server sessions block a statement of a session outside the set.
     """
     if connection.dialect.name == "postgresql":
         return LockWaits(_blockers(connection, ON_POSTGRESQL, sessions))

@@ -26,7 +26,7 @@ UNKNOWN_THREAD = 1094
 
 def mark(connection: sa.Connection, lease: tuple[int, str]) -> None:
     """
-    Mark the transaction as that of a job's run.
+    Tag a handler's transaction on the server with its job and token, so that it can be ended if its process is killed.
 
     It takes no snapshot, so the handler can still choose its isolation level.
     """
@@ -41,7 +41,7 @@ def mark(connection: sa.Connection, lease: tuple[int, str]) -> None:
 
 def unmark(connection: sa.Connection) -> None:
     """
-    Remove the mark. On MySQL it is a lock of the session, which outlasts the transaction.
+    Remove a job's tag from a connection. On MySQL the tag is a named lock, which outlasts the transaction.
     """
     if (name := connection.info.pop(MARKED, None)) is not None:
         connection.exec_driver_sql(f"DO RELEASE_LOCK('{name}')")

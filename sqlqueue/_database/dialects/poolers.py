@@ -24,7 +24,7 @@ CATALOG_INDEX = "pg_catalog.pg_class_tblspc_relfilenode_index"
 
 def is_behind_pooler(connection: Any, login_id: int) -> bool:
     """
-    Whether the statements of a driver's connection may reach another session than the one that it was told at login.
+    Whether a DBAPI connection's statements may reach another backend than the one whose pid it got at login.
     """
     # A listener of the application may have read pg_class in a transaction that is still open.
     is_autocommit = getattr(connection, "autocommit", False)
@@ -49,9 +49,9 @@ def is_behind_pooler(connection: Any, login_id: int) -> bool:
 
 def _probe(login_id: int) -> str:
     """
-    A query that tells whether somebody has read `pg_class` in its transaction.
+    A query that detects Pgpool-II by the `pg_class` lookup that it makes for an unknown table name.
 
-    The name is new each time, because Pgpool-II caches its lookups. The catalog `pg_type` keeps it on the primary.
+    The name is random, as Pgpool-II caches lookups. Reading `pg_type` keeps the query on the primary.
     """
     name = f"sqlqueue_{secrets.token_hex(8)}"
     return f"""

@@ -66,7 +66,7 @@ TLS_MODES = {
 
 def query_for_pymysql(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Translate the options of a URL.
+    Translate a URL's query options for PyMySQL.
     """
     options = {name.replace("-", "_") if name.startswith("ssl-") else name: value for name, value in query.items()}
     options.pop("reconnect", None)  # for Ruby's driver; the queue always reconnects
@@ -102,7 +102,7 @@ def _squeezed(text: str) -> str:
 
 def for_pymysql(driver: str, given: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Translate the arguments of a driver's `connect`.
+    Translate a driver's connect arguments for PyMySQL.
     """
     if driver == "pymysql":
         return {name: value for name, value in given.items() if name not in ("autocommit", "cursorclass")}

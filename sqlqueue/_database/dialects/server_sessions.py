@@ -49,10 +49,10 @@ def mark_session(
     connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None, *, probes: bool = True
 ) -> ServerSession | None:
     """
-    Mark the session of a driver's connection that has no open transaction. Returns None behind a pooler.
+    Tag a DBAPI connection's server session with `owner`'s lock, outside a transaction. Returns None behind a pooler.
 
     Args:
-        before: its earlier mark, which is removed.
+        before: the result of an earlier call, whose lock is released.
         probes: also look for a pooler that passes on real ids, which takes extra round trips.
     """
     id = _login_id(connection)
@@ -86,8 +86,7 @@ def activity_of(connection: sa.Connection, session: ServerSession, seconds: floa
     Ask the server whether a session is working on a statement.
 
     Args:
-        seconds: a session that has been waiting for its client for less still counts as working. Its answer may be on
-            the way.
+        seconds: a session that has been idle for less still counts as working, as its response may be in transit.
     """
     if connection.dialect.name == "postgresql":
         if connection.exec_driver_sql(f"SELECT {CLUSTER}").scalar() != session.cluster:
@@ -113,8 +112,8 @@ def sessions_of(
     connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool = False
 ) -> dict[ServerSession, bool]:
     """
-    The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for
-    so long.
+    Map each server session that is tagged for `owner` and may hold locks to whether it has neither begun nor ended a
+    statement for `seconds`.
     """
     if connection.dialect.name != "postgresql":
         return _sessions_on_mysql(connection, owner, seconds, in_this_database=in_this_database)
@@ -130,7 +129,7 @@ def _sessions_on_mysql(
     connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool
 ) -> dict[ServerSession, bool]:
     """
-    All marked sessions count, because only a privileged user can see which of them are in a transaction.
+    `sessions_of` with all tagged sessions, because only a privileged user can see which are in a transaction.
     """
     listed = list_sessions(connection)
     query = f"""
@@ -159,7 +158,7 @@ def end_session(connection: sa.Connection, session: ServerSession) -> None:
 
 def _login_id(connection: Any) -> int:
     """
-    The id of its session that the driver was told at login. 0 for an unknown driver.
+    The server session's id as the driver received it at login. 0 for an unknown driver.
     """
     driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
     # asyncpg, psycopg2, the MySQL drivers
@@ -197,6 +196,6 @@ def _key(owner: str) -> int:
 
 def _prefix(owner: str) -> str:
     """
-    On MySQL a named lock has one holder and cannot be listed, so its name ends with the id of its session.
+    The prefix of an owner's MySQL lock names. The session id follows, as a lock has one holder and cannot be listed.
     """
     return f"sqlqueue {_key(owner):x} "

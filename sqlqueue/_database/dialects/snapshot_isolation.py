@@ -25,7 +25,7 @@ _exempt: ContextVar[sa.Connection | None] = ContextVar("sqlqueue_exempt", defaul
 
 def without_snapshot_isolation(connection: sa.Connection) -> AbstractContextManager[None]:
     """
-    Turn the setting off for the statements of this block.
+    Turn MariaDB's `innodb_snapshot_isolation` off for the statements of this block.
     """
     may_be_on = getattr(connection.dialect, "is_mariadb", False) and connection.info.get(IS_ON) is not False
     return _exempting(connection) if may_be_on else nullcontext()
@@ -44,7 +44,7 @@ def _exempting(connection: sa.Connection) -> Iterator[None]:
 
 def has_snapshot_isolation(cursor: Any, context: Any = None) -> bool:
     """
-    Whether the setting is on for the session of a driver's cursor. Older servers do not have it.
+    Whether `innodb_snapshot_isolation` is on in a DBAPI cursor's session. Older servers lack it.
     """
     _send(cursor, "SHOW VARIABLES LIKE 'innodb_snapshot_isolation'", context)
     return any(row[1] == "ON" for row in cursor.fetchall())
@@ -53,7 +53,7 @@ def has_snapshot_isolation(cursor: Any, context: Any = None) -> bool:
 def _send(cursor: Any, statement: str, context: Any) -> None:
     if context is None:
         cursor.execute(statement)
-    else:  # through the dialect, where a job's wait for the answer is watched
+    else:  # through the dialect, where `SilenceWatch` monitors a job's I/O
         context.dialect.do_execute_no_params(cursor, statement, context)
 
 

@@ -44,7 +44,7 @@ _locked_keys: WeakKeyDictionary[sa.RootTransaction, set[str]] = WeakKeyDictionar
 
 class KeyMutex:
     """
-    The mutexes of a table's keys, of which a connection holds at most one.
+    Named locks that serialize the inserts of each unique key on InnoDB. A connection holds at most one.
     """
 
     def __init__(self, connection: sa.Connection, table: sa.Table) -> None:
@@ -55,8 +55,8 @@ class KeyMutex:
 
     def acquire(self, key: str) -> str | sa.TextClause:
         """
-        Return the value to insert for a key. The INSERT then releases the last key's mutex and waits for this one's,
-        which takes no round trip.
+        Return the value to INSERT for a key. Where needed it is SQL that also releases the previous key's mutex and
+        waits for this one's, which saves a round trip.
         """
         connection = self._connection
         if not _is_usable(connection):
@@ -100,7 +100,7 @@ class KeyMutex:
 
     def _enter_at_once(self, key: str) -> None:
         """
-        Acquire the mutex without waiting. If it is held, lock the row exclusively or fail.
+        Acquire a key's mutex without waiting. If another session holds it, lock the key's row exclusively or fail.
 
         This takes a statement of its own, because the row is locked before the INSERT here.
         """
@@ -118,7 +118,7 @@ class KeyMutex:
 @contextmanager
 def key_mutex_for(connection: sa.Connection, table: sa.Table) -> Iterator[KeyMutex]:
     """
-    Take keys of this table inside the block. Where no mutex is needed or possible, it sends nothing.
+    Yield a `KeyMutex` for inserting unique keys, and release it afterwards. Where unneeded or unusable it sends no SQL.
     """
     mutex = KeyMutex(connection, table)
     try:
@@ -153,9 +153,9 @@ def _is_usable(connection: sa.Connection) -> bool:
 
 def _is_direct(connection: sa.Connection) -> bool:
     """
-    Whether there is no pooling proxy, which makes up the id that it gives at login.
+    Whether the connection has no pooling proxy. One is detected by the made-up session id that it gives at login.
 
-    It would pin the connection to one session as soon as it saw GET_LOCK in a statement.
+    A proxy would pin the connection to one session as soon as it saw GET_LOCK.
     """
     login_id = getattr(driver_connection(connection), "thread_id", None)
     if not callable(login_id):

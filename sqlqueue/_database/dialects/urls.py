@@ -1,5 +1,5 @@
 """
-From a URL or a dialect to the class of its database, and to the URL for the queue's own drivers.
+Maps URLs and dialects to their `Database`, and rewrites URLs for the queue's own drivers.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def url_of(source: URL | sa.Engine) -> URL:
 
 def offline_name(source: URL | sa.Engine) -> str:
     """
-    The key of this database in `OFFLINE_URLS`.
+    The backend name, such as `postgresql`, for rendering DDL without a connection.
     """
     return url_of(source).get_backend_name()
 
@@ -217,7 +217,7 @@ def async_url(given: URL, url: URL) -> URL:
         given, url: as the application has written it, and what `consumer_url` makes of that.
 
     Raises:
-        NotConfigured: there is none, or it would not understand the URL's TLS options.
+        NotConfigured: no driver is installed, or it would not understand the URL's TLS options.
     """
     backend = url.get_backend_name()
     drivers: tuple[str, ...] = ASYNC_DRIVERS[backend]
@@ -240,8 +240,8 @@ def async_url(given: URL, url: URL) -> URL:
 
 def _needs_libpq(url: URL) -> bool:
     """
-    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not
-    answer.
+    Whether a URL needs psycopg: asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past an
+    unresponsive first host.
     """
     hosts = ",".join(url.normalized_query.get("host", ()))
     options = [name for name in url.query if name != "ssl"]

@@ -1,8 +1,8 @@
 """
 Passes a connection of the queue's own PostgreSQL engine from one job to the next, without a checkin and a checkout.
 
-The pool keeps the connection, not the slot, so any caller can get it as if it had been checked in. Each job has its own
-`Connection` and `_Handle`, which are closed when it ends. A worker's autocommit statements reuse a whole `Connection`.
+The pool, not a worker's slot, keeps the connection, so any caller can get it as if it had been checked in. Each job has
+its own `Connection` and `_Handle`, closed when it ends. A worker's autocommit statements reuse a whole `Connection`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ CLOSED = SimpleNamespace(dbapi_connection=None, driver_connection=None, is_valid
 
 def keep_between_jobs(engine: sa.Engine) -> None:
     """
-    Make an engine with a `KeepingPool` give kept connections to jobs.
+    Make an engine with a `KeepingPool` hand a finished job's connection to the next job, without a checkout.
 
     No event can skip a checkout. An override of the pool's `connect` would run inside `wrap_checkouts`, so each job
     would pay for watching a checkout that does not happen.
@@ -50,7 +50,7 @@ def _connect(engine: sa.Engine) -> Any:
 
 class KeepingPool(ShrinkingPool):
     """
-    Leaves the connections of jobs checked out, until somebody else needs one or the pool shrinks.
+    Keeps a finished job's connection checked out for the next job, until another caller needs one or the pool shrinks.
     """
 
     own_checkout_listeners = 2  # one marks the session, one pings
@@ -72,7 +72,7 @@ class KeepingPool(ShrinkingPool):
 
     def is_observed(self) -> bool:
         """
-        Whether the application listens to this pool, or to all. Its listeners have to run around each job.
+        Whether the application has checkout, checkin or reset listeners here. They must run around each job.
         """
         events = self.dispatch
         return (
@@ -88,7 +88,7 @@ class KeepingPool(ShrinkingPool):
 
     def take_kept(self, terms: object, *, can_repeat: bool = False) -> Any:
         """
-        The connection that was kept last, if it has the same worker and `generation` and needs no ping yet.
+        Take the last connection left checked out, if its worker and `generation` match `terms` and it needs no ping.
 
         Args:
             can_repeat: the caller tries again if the connection is lost, so it may have been idle for longer.

@@ -37,7 +37,7 @@ def listen_first(pool: sa.Pool, name: str, listener: Listener) -> None:
 
 def listen_once(dialect: sa.Dialect, name: str, listener: Listener) -> None:
     """
-    Add a listener unless it is there already.
+    Add an event listener to a dialect, unless it has that listener.
 
     An engine shares its dialect with the copies that `execution_options()` makes.
     """
@@ -57,9 +57,9 @@ def listen_once(dialect: sa.Dialect, name: str, listener: Listener) -> None:
 
 def protect_errors(engine: sa.Engine) -> None:
     """
-    Let `handle_error` listeners for all engines see the errors of this engine, but not replace them.
+    Let global `handle_error` listeners see this engine's errors, but not replace them.
 
-    A listener on the engine cannot undo that: it runs after them, and not at all if one of them raises.
+    A listener on the engine could not restore an error: it runs after the global ones, and not at all if one raises.
     """
     listeners = _listeners(engine.dialect, "handle_error")
     global_listeners = listeners.parent_listeners

@@ -28,9 +28,9 @@ __all__ = [
 @cache
 def report_connections(watchers: ContextVar[Any]) -> None:
     """
-    Make `Connection.begin`, which also begins implicit transactions, tell the current watcher if there is one.
+    Patch `Connection.begin`, which autobegin also calls, to report the connection to the `SessionWatcher` in context.
 
-    Any listener on all engines makes SQLAlchemy dispatch all their events, which costs a fifth more calls.
+    A global listener would make SQLAlchemy dispatch all events of all engines, which costs a fifth more calls.
     """
     begin = sa.Connection.begin
 
@@ -63,7 +63,7 @@ def replacing_begin(session: Session | sa.Connection, take: Callable[[], object]
     """
     Inside the block, let `begin()` return the open transaction that `take` returns, if any.
 
-    SQLAlchemy would raise before it fires any event.
+    With a transaction open, SQLAlchemy's `begin()` would raise before it fires any event.
     """
     original: Callable[..., object] = session.begin
 
@@ -77,9 +77,9 @@ def replacing_begin(session: Session | sa.Connection, take: Callable[[], object]
 
 def replacing_commit(session: Session | sa.Connection, refuse: Callable[[], NoReturn]) -> AbstractContextManager[None]:
     """
-    Inside the block, call `refuse` in place of `commit`, which leaves the transaction as it is.
+    Inside the block, replace `commit` with `refuse`, which raises and leaves the transaction open.
 
-    An error in a Connection's `commit` listener ends the transaction, which may be a test's. A Session would first
+    A listener would not do: its error ends a Connection's transaction, which may be a test's. A Session would first
     release its savepoints and call the application's `before_commit` listeners.
     """
     return _replacing(session, commit=refuse)
@@ -89,8 +89,8 @@ def choosing_shard(session: Any, shard: str) -> AbstractContextManager[None]:
     """
     Inside the block, make a ShardedSession use only this shard, and refuse objects that belong to another.
 
-    The choosers are constructor arguments, and the application constructs the session. `do_orm_execute` could redirect
-    its queries, but not a flush or `connection()`.
+    Its chooser functions are patched, as the application constructs the session. `do_orm_execute` could redirect its
+    queries, but not a flush or `connection()`.
     """
     choose = session.shard_chooser
 
@@ -111,9 +111,9 @@ def choosing_shard(session: Any, shard: str) -> AbstractContextManager[None]:
 @contextmanager
 def simulating_flush(session: Session) -> Iterator[None]:
     """
-    Inside the block, make a custom `get_bind` answer as it does during a flush.
+    Inside the block, make a custom `get_bind` route as it does during a flush.
 
-    Many of them recognize a write only by the private flag, so no argument has the same effect.
+    Many recognize a write only by the private `Session._flushing`, so no argument has the same effect.
     """
     was_flushing = session._flushing  # noqa: SLF001  # see above
     session._flushing = True  # noqa: SLF001  # see above
