@@ -116,7 +116,7 @@ __all__ = [
     "supplies",
 ]
 
-# The module of each name except the errors. It is imported when the name is first used, so the program can set its
+# The module of each name except the errors. It is imported when the name is first used, so the CLI can set its
 # signal handlers before it loads SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
     "._admin.batch_queries": ("BatchInfo",),

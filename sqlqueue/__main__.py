@@ -19,7 +19,7 @@ SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 def main() -> None:
     """
-    Load the program and run it.
+    Import the CLI and run it.
     """
     # Install handlers before the slow imports: the kernel drops signals to a container's PID 1 while it has none. They
     # stay until the worker installs its own, because the application is imported before that.
@@ -39,7 +39,7 @@ def main() -> None:
 
 def _load() -> Callable[..., object]:
     """
-    Import the program with garbage collection off.
+    Import the CLI with garbage collection off.
 
     Collecting during the imports and at exit would free nothing, and take a third of a short command's time.
     """
@@ -57,7 +57,7 @@ def _load() -> Callable[..., object]:
 
 def _command_name() -> str:
     """
-    The first argument after a leading `--app`.
+    The subcommand in `sys.argv`, skipping a leading `--app`.
     """
     arguments = iter(sys.argv[1:])
     for argument in arguments:

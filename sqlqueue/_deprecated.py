@@ -25,7 +25,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 def warn(old: str, new: str) -> None:
     """
-    Warn at the line that has called our caller.
+    Emit a DeprecationWarning that points at the user's call.
     """
     warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=3)
 
@@ -48,7 +48,7 @@ def _module(name: str) -> Any:
 
 class _Moved:
     """
-    An attribute that has moved into a part of its object.
+    A descriptor for a deprecated attribute. It warns, and returns the value from its new place.
     """
 
     def __init__(self, path: str, new: str) -> None:
@@ -136,7 +136,7 @@ class HeadersNames:
 
 def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[None]:
     """
-    Run a job inside a function of `headers.read`, which can neither fail the job nor swallow its error.
+    Run a job inside a context manager registered with `headers.read`, which can neither fail it nor swallow its error.
     """
     manager = None
     failure = None
@@ -170,7 +170,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
 
 class RevisionAsPath:
     """
-    `write_revision` used to return the path itself.
+    Lets a `Revision` act as a path, which `write_revision` used to return.
     """
 
     __slots__ = ()
@@ -194,7 +194,7 @@ class RevisionAsPath:
 @dataclass(frozen=True, slots=True)
 class Operations:
     """
-    The bodies of a revision's two functions, and the imports that they need.
+    The bodies of an Alembic revision's `upgrade` and `downgrade`, and their imports.
     """
 
     upgrade: str

@@ -106,7 +106,7 @@ def _attributes(job: str, queue: str, operation: str, kind: str) -> dict[str, An
 @contextmanager
 def _context_of_push(headers: Mapping[str, str]) -> Iterator[None]:
     """
-    Make the push's trace context current. Passing it to the span would only set the parent, and drop the baggage.
+    Make the push's trace context current. Passing it to the run's span would only set the parent, and drop the baggage.
     """
     token = attach(propagate.extract(headers))
     try:

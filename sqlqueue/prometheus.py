@@ -178,7 +178,7 @@ class _Runs(Collector):
 
 class _Queues(Collector):
     """
-    Asks the database at each scrape. Every worker is scraped, so counts that read a large table are cached.
+    Reads the queues' gauges from the database at each scrape. Every worker is scraped, so large counts are cached.
     """
 
     def __init__(self, queue: Queue) -> None:
@@ -239,7 +239,7 @@ class _Queues(Collector):
 
     def _count_queued(self) -> tuple[dict[str, QueueStats], bool]:
         """
-        The counts by queue, and whether they are exact.
+        Job counts by queue, and whether they are exact.
         """
         stats = {row.queue: row for row in self._queue.stats(limit=COUNT_LIMIT)}
         large = frozenset(name for name, row in stats.items() if row.total >= COUNT_LIMIT)
@@ -278,7 +278,7 @@ class _Queues(Collector):
 
     def _with_empty_queues(self, stats: Mapping[str, QueueStats]) -> list[QueueStats]:
         """
-        Add zeros for known queues that are empty, whose series would otherwise vanish.
+        Add zeros for known empty queues, whose time series would otherwise vanish.
         """
         emptied = [name for name in self._seen if name not in stats]
         self._seen = dict.fromkeys([*emptied, *stats][-MAX_REMEMBERED_QUEUES:])
@@ -291,7 +291,7 @@ class _Queues(Collector):
 
 class _Shards(Collector):
     """
-    The gauges of all shards. One that does not answer has only `sqlqueue_database_up`.
+    The gauges of all shards. An unreachable one has only `sqlqueue_database_up`.
     """
 
     def __init__(self, shards: Mapping[str, Queue]) -> None:

@@ -48,7 +48,7 @@ _is_untraced = ContextVar("sqlqueue_untraced", default=False)
 _reported: ContextVar[set[str]] = ContextVar("sqlqueue_reported")
 """The classes of the errors that Celery or Dramatiq has reported in this run."""
 _has_secrets: ContextVar[threading.Event] = ContextVar("sqlqueue_has_secrets")
-"""Whether this run is sensitive. Its tasks have copies of its scope, so they share this flag."""
+"""Whether this run is sensitive. Its asyncio tasks copy its scope, so they share this flag."""
 
 
 class SqlQueueIntegration(Integration):
@@ -158,8 +158,7 @@ def _streams_spans() -> bool:
 @contextmanager
 def _clean_scope(*, is_untraced: bool) -> Iterator[sentry_sdk.Scope]:
     """
-    A copy of the scope with the application's tags, but without the user and the breadcrumbs of whoever has started the
-    worker.
+    A copy of Sentry's scope with the application's tags, but not the user and breadcrumbs from the worker's start.
     """
     token = _is_untraced.set(is_untraced)
     try:
@@ -227,8 +226,8 @@ def _is_sensitive(error: BaseException | None) -> bool:
 
 def _hide_quoted_error(record: logging.LogRecord) -> bool:
     """
-    asyncio quotes the error of a task that nobody has awaited, possibly long after its run. Sentry would send that
-    text as an event, a breadcrumb and a log entry.
+    A log filter that hides a sensitive job's error, which asyncio quotes for an unawaited asyncio task, possibly long
+    after the run. Sentry would send it as an event, a breadcrumb and a log entry.
     """
     if _is_sensitive(_error_in(record.exc_info)):
         record.msg = f"Unhandled error of a sensitive job: {NOT_RECORDED}"
@@ -254,7 +253,7 @@ def _process_run_event(has_secrets: threading.Event, event: Any, hint: Any) -> A
 
 def _process_event(event: Any, hint: Any) -> Any:
     """
-    Scrub every event of the process: a push's arguments also appear in the breadcrumbs of the request that makes it.
+    Scrub job arguments from every Sentry event: they also appear in the breadcrumbs of the request that pushes.
     """
     if _is_untraced.get():
         event["breadcrumbs"] = {"values": []}  # the worker's queries, and its lines about other jobs
@@ -272,8 +271,8 @@ def _process_event(event: Any, hint: Any) -> Any:
 
 def _remove_arguments(event: Any) -> None:
     """
-    Remove the variables of our frames and of those that we have passed arguments to, and the payloads that their errors
-    quote.
+    Remove from a Sentry event the variables of our frames and of those that we passed job arguments to, and the
+    payloads that their errors quote.
     """
     foreign: list[dict[str, Any]] = []
     has_passed_arguments = False

@@ -50,7 +50,7 @@ def clamped(priority: int) -> int:
 @dataclass(frozen=True, slots=True)
 class _UniqueSend(SizedJob):
     """
-    The send of a unique task. A duplicate never runs, so a notice tells any sender that waits for its result.
+    A task to push with a unique key. A duplicate never runs, so a notice tells any sender that waits for its result.
     """
 
     def push(self, session: AnySession, /) -> Pushed:
@@ -70,7 +70,7 @@ class _UniqueSend(SizedJob):
 
     def _repeats(self, session: AnySession, holder: int) -> bool:
         """
-        Whether the holder of the key has the same id in the library, and so will store this result.
+        Whether the unique key's owner has the same task id as this send, and so will store its result.
         """
         stored = cast(Pusher, self.pusher).payload_of(session, holder, self.options.shard)
         with suppress(ArgumentError):
@@ -82,7 +82,7 @@ class _UniqueSend(SizedJob):
 
 def _carries_message(task: StoredTask) -> bool:
     """
-    Whether an argument is a whole message, as for the library's callbacks. It may belong to a sensitive task.
+    Whether an argument is another task's whole message, as in a callback. That task may have sensitive arguments.
     """
     return '"kwargs":' in to_json({"": [task.args, task.kwargs]})
 
@@ -160,7 +160,7 @@ class Bridge:
 
     def _checked(self, name: str, payload: str, options: PushOptions, id: str) -> BoundJob:
         """
-        What the library sends after a task may exceed `max_payload`, and so may a retry, which repeats such a message.
+        Validate a send. What the library sends after a task may exceed `max_payload`, and so may such a task's retry.
         """
         run = current_task() if len(payload) > self._pusher.max_payload else None
         if run is None or not (run.has_returned or run.id == id):
@@ -185,7 +185,7 @@ class Bridge:
         self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]
     ) -> None:
         """
-        A task's own retry, which rewrites its row. Only a second one in the same run is a new job.
+        Record a task's own retry, so that its settlement rewrites its row. A second retry in one run is a new job.
         """
         row = run.delivery
         if run.resent is not None or job_name(name) != row.name:
@@ -198,7 +198,7 @@ class Bridge:
 
     def send(self, job: BoundJob, patience: float = 0.0) -> None:
         """
-        Join the open transaction, or commit the job and try again for `patience` seconds during an outage.
+        Push a job in the `joining` transaction, or else commit it, retrying for `patience` seconds in an outage.
         """
         self._pusher.enqueuer.send(job, partial(self._commit, job, patience))
 
@@ -224,9 +224,9 @@ def each_shard(queue: Queue) -> list[Queue]:
 
 def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
     """
-    Try again for so many seconds, and inside a run for as long as its worker outlasts the outage.
+    Retry `call` during a database outage: for `seconds`, and inside a run for as long as its worker waits.
 
-    An outage must not break the chain of a task that is done.
+    An outage must not lose the sends that follow a finished task.
     """
     run = current_run()
     patience = None if run is None else Patience(run)
@@ -251,7 +251,7 @@ def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
 
 def _check_server_limit(job: BoundJob, run: TaskRun) -> None:
     """
-    A settlement writes the message again, as a retry or a notice. If the server refused that, the job could never end.
+    Refuse a message too large for the database to write again in a retry or a notice: its job could never be settled.
     """
     store = run.run.host.store
     if store is None:

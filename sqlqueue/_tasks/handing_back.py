@@ -1,5 +1,5 @@
 """
-The database's side of `hand-back`.
+The database's side of `sqlqueue hand-back`, which moves tasks to a broker.
 
 A task is published while its row is locked, so no worker can claim it, and the same transaction then deletes the row.
 """
@@ -64,7 +64,7 @@ LATE = ("tasks that were sent or locked during the move", "Switch all senders to
 @dataclass
 class _Batch:
     """
-    What has happened outside a batch's transaction, and so must not happen again if that is retried.
+    The tasks that one transaction moves. It records which are published, so a retried transaction skips them.
     """
 
     ids: Sequence[int]
@@ -124,7 +124,7 @@ class HandBack:
 
     def _move_batch(self, transition: Transition, queue: str, batch: _Batch) -> int:
         """
-        Returns how many tasks were revoked or expired.
+        Publish a group of tasks and delete their rows. Returns how many were revoked or expired instead.
         """
         connection = transition.connection
         query = database_of(connection.dialect).lock_by_key(_reading(self._tables), self._tables.jobs)
@@ -165,7 +165,7 @@ class HandBack:
         self, connection: sa.Connection, query: Query, queue: str, ids: Sequence[int]
     ) -> Iterator[tuple[Any, Callable[[], object] | Ending | Unmovable]]:
         """
-        Yield each row with the call that publishes it, the ending that a worker would give it, or why it stays.
+        Yield each row with a call that publishes it, its ending if it is revoked or expired, or why it cannot move.
         """
         rows = {row.id: row for row in connection.execute(query, {"ids": sorted(ids)}) if row.queue == queue}
         read_at = datetime.now(UTC)
@@ -237,7 +237,7 @@ class HandBack:
 
     def _is_task(self, table: sa.Table, chosen: sa.ColumnElement[bool]) -> sa.ColumnElement[bool]:
         """
-        The application's code decides, because a native job can take over a name. For other names the payload does.
+        SQL for "is a task". Known names go by their code, as a native job can take over a name; others by payload.
         """
         names = [row.name for row in self._rows(sa.select(table.c.name).where(chosen).distinct())]
         names = [name for name in names if not name.startswith(ADAPTER_JOBS)]
@@ -247,7 +247,7 @@ class HandBack:
 
     def _task_ids(self, queue: str) -> list[int]:
         """
-        In the order in which workers would claim them.
+        The ids of a queue's tasks, in claim order.
         """
         jobs = self._tables.jobs
         chosen = jobs.c.queue == queue

@@ -29,7 +29,7 @@ class BrokerError(SqlQueueError):
 
 class Unmovable(SqlQueueError):
     """
-    One task stays where it is, and the move goes on. `Left` describes the arguments.
+    One task cannot be moved, and the move goes on. The arguments are as in `Left`.
     """
 
     def __init__(self, what: str, advice: str) -> None:
@@ -40,7 +40,7 @@ class Unmovable(SqlQueueError):
 
 class Left(NamedTuple):
     """
-    A kind of thing that was not moved. Equal kinds are counted together. No text may hold a task's arguments.
+    A category of what was not moved, as a key for counting in the report. No text may hold a task's arguments.
     """
 
     queue: str
@@ -53,7 +53,7 @@ class Left(NamedTuple):
 @dataclass(eq=False)
 class Report:
     """
-    The outcome of a move. It is filled as the move goes on, so it is also right after an interruption.
+    The result of `take-over` or `hand-back`. It is updated as tasks move, so it is correct after an interruption.
     """
 
     on_progress: Callable[[int], object] = lambda total: None
@@ -83,7 +83,7 @@ class Report:
 
     def log(self) -> None:
         """
-        Log what is left and the notes, for a caller that only returns a number.
+        Log what was not moved and the notes, for APIs that return only a count.
         """
         for line in (*self.describe_left(), *self.notes):
             log.warning("%s", line)
@@ -131,8 +131,8 @@ class OtherBroker(Protocol):
         """
         Build a task's message, and return the call that publishes it. A dry run does not make that call.
 
-        The call returns when the broker has confirmed the message. Neither may use the database, because the task's row
-        is locked meanwhile.
+        The call returns when the broker has confirmed the message. Neither it nor this method may use the database: the
+        task's row is locked meanwhile.
 
         Raises:
             Unmovable: the message cannot be built. The call raises it if the broker refuses this message.
@@ -141,12 +141,12 @@ class OtherBroker(Protocol):
 
 class MovingLibrary(Library, Protocol):
     """
-    The commands find this in `registry.libraries`, after `registry.load()`. Every `Library` implements it.
+    What `take-over` and `hand-back` need of every `Library`. They use `registry.libraries`, after `registry.load()`.
     """
 
     def open_broker(self, url: str, /) -> AbstractContextManager[OtherBroker]:
         """
-        Import the library's code for moves, and connect.
+        Import the adapter's code for moving tasks, and connect to a broker.
 
         Raises:
             OptionError: the URL is not that of a broker. The message has no password.

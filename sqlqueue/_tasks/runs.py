@@ -73,7 +73,7 @@ class TaskRun:
 
     def end(self, error: BaseException | None, *, is_failure: bool) -> None:
         """
-        Raise what the library has decided, if the job is not done.
+        End the run: raise the task's retry or failure, if it has one.
         """
         self.has_ended = True
         if self.resent is not None:
@@ -85,9 +85,9 @@ class TaskRun:
 
 def current_task() -> TaskRun | None:
     """
-    The run that this code is part of, unless the code has outlived it.
+    The task run that the caller is part of, or None if the caller has outlived it.
 
-    A run goes on after a shutdown has returned its job. Its retry must not become a second job then.
+    A run whose job a shutdown has returned still counts, or its retry would become a second job.
     """
     task = _current.get()
     if task is None or task.run is not current_run():

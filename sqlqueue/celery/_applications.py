@@ -47,7 +47,7 @@ WORKER_SETTINGS = (
 
 class Applications:
     """
-    The `Library` of the queue. It passes each call on to the application that runs the tasks.
+    A queue's `Library` for Celery. It delegates to the attached application that runs the tasks.
     """
 
     name = "celery"
@@ -132,7 +132,7 @@ class Applications:
 
     def _likeliest(self) -> CeleryLibrary:
         """
-        The application that is set up most like one for a worker. Of those from one factory, the last.
+        Guess from their tasks and settings which application should run tasks. Of those from one factory, the last.
         """
         for library in list(self._candidates):
             library.import_modules()

@@ -1,5 +1,5 @@
 """
-`beat_schedule` as schedules of the queue.
+Turns Celery's `beat_schedule` into sqlqueue schedules.
 
 Each pushes a small job that lets Celery's scheduler send the task, in the transaction that completes that job. So the
 task is sent once for each due time, with its signals, its lazy arguments and an id of its own.

@@ -47,7 +47,7 @@ def bootstep_for(applications: Applications, library: CeleryLibrary) -> type:
 
 def _names_only(controller: Any, moved: frozenset[str]) -> bool:
     """
-    Whether the worker has `-Q`, and that names only moved queues.
+    Whether Celery's worker has `-Q` with only queues that are in the database.
     """
     if (flags := getattr(controller, FLAGS, None)) is not None:
         named = str_to_list(flags.get("queues"))

@@ -51,7 +51,7 @@ class BrokerOrDatabase:
 
     def connection(self, url: Any = None, *arguments: Any, **options: Any) -> kombu.Connection:
         """
-        In place of `app.amqp.Connection`, if all queues are moved.
+        Replaces `app.amqp.Connection` if all queues are in the database.
         """
         conf = self._app.conf
         if url not in (None, conf.broker_write_url, conf.broker_read_url):
@@ -62,7 +62,7 @@ class BrokerOrDatabase:
 
     def acquire(self, producer: Any = None) -> AbstractContextManager[Any]:
         """
-        In place of `app.producer_or_acquire`. Every send asks for its producer here, also if it was given one.
+        Replaces `app.producer_or_acquire`, which every send calls, even one that was given a producer.
         """
         check_settings(self._app, keeps_broker=self._moved is not None)
         if not self._is_guarding:  # not earlier: Celery reads its settings when it makes this function
@@ -125,7 +125,7 @@ class BrokerOrDatabase:
 
 class _RoutingProducer:
     """
-    Celery's producer with another `publish`. The original is not changed, because applications share their pools.
+    A proxy for Celery's producer that replaces `publish`. The original is not patched: applications share pools.
     """
 
     def __init__(self, producer: object, publish: Callable[..., object]) -> None:

@@ -1,5 +1,5 @@
 """
-Celery's control commands. Revoking, purging and some questions are supported. The others name their replacement.
+Celery's control commands. Revoke, purge and some of `inspect` work. The others raise and name a replacement.
 """
 
 from __future__ import annotations
@@ -149,7 +149,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
 
 class TwoSidedControl(control.Control):  # type: ignore[misc]  # Celery has no types
     """
-    Celery's own commands, while some queues stay on the broker. Revocations and pings also reach the database.
+    `app.control` while some queues stay on the broker. Commands go there; revocations and pings also to the database.
     """
 
     def __init__(self, queue: Queue, app: Celery) -> None:
@@ -176,7 +176,7 @@ class TwoSidedControl(control.Control):  # type: ignore[misc]  # Celery has no t
 
     def _ping(self, on_broker: Callable[..., Any], destination: list[str] | None, more: Mapping[str, Any]) -> Any:
         """
-        An outage of the broker must not fail the probe of a worker on the database, nor the reverse.
+        Ping the database's workers and the broker's. An outage on one side must not fail probes of the other.
         """
         try:
             ours = self._database.broadcast("ping", None, destination, **more)

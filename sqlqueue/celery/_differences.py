@@ -1,5 +1,5 @@
 """
-What a starting worker says about the parts of an application's configuration that it does not honour.
+Startup warnings and errors for Celery configuration that sqlqueue does not honour.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def check_consumer_steps(app: Celery, *, keeps_broker: bool) -> None:
 
 def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) -> None:
     """
-    Report what needs a broker or Celery's consumer, and what an outage would break.
+    Warn of configuration that needs a broker or Celery's consumer, or that a database outage would break.
     """
     warn_if_untested("Celery", celery.__version__)
     _check_backend(app.backend)
@@ -154,7 +154,7 @@ def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Itera
 
 def _has_init_receivers() -> bool:
     """
-    Whether the init signals have receivers besides ours and Celery's fix-up for Django, which each child gets anyway.
+    Whether `worker_init` or `celeryd_init` has receivers besides ours and the Django fix-up, which every child gets.
     """
     references = [entry[1] for signal in (signals.worker_init, signals.celeryd_init) for entry in signal.receivers]
     receivers = [reference() if isinstance(reference, weakref.ref) else reference for reference in references]

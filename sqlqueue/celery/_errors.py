@@ -65,7 +65,7 @@ SUBCLASSES: dict[type[Exception], type[Exception]] = {
 
 def translating_outages(call: Callable[[], T]) -> T:
     """
-    Make a call. If its error says that the database cannot be used now, raise a copy that is Kombu's too.
+    Run `call`. Re-raise a database outage as an error that is also Kombu's `OperationalError`.
     """
     try:
         return call()

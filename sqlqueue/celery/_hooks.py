@@ -1,5 +1,5 @@
 """
-What the tools of an operator ask about one Celery task.
+Lets the CLI and the dashboard show and edit a Celery task.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CHANGED = "(changed by a retry)"
 
 class CeleryHooks:
     """
-    `TaskHooks` in `_model/jobs/tasks.py` documents the methods.
+    Implements `TaskHooks` (`_model/jobs/tasks.py`) for a Celery task.
     """
 
     def __init__(self, task: Task) -> None:

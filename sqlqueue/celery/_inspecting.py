@@ -39,7 +39,7 @@ def answer(
     app: Celery, queue: Queue, question: str, arguments: Mapping[str, Any], is_asked: Callable[[str], bool]
 ) -> dict[str, Any]:
     """
-    The reply of each healthy node that is asked, by its name.
+    The replies to a `celery inspect` command, by name of each healthy node that it addresses.
     """
     by_shard = read_shards(queue, _celery_workers, needs_all=question == "active")
     workers = [worker for found in by_shard.values() for worker in found if is_asked(_node_name(worker))]
@@ -110,7 +110,7 @@ def _stats(node: Node) -> dict[str, Any]:
 
 def _describe_active(row: sa.RowMapping, shard: str | None, worker: HealthyWorker, *, safe: bool) -> dict[str, Any]:
     """
-    Describe a row of `held_jobs`. Nothing is decrypted, and one sensitive argument hides all of them.
+    A claimed job as `inspect active` lists it. Nothing is decrypted, and one sensitive argument hides all.
 
     Args:
         safe: show the arguments as text, which the sender may have replaced with `argsrepr` and `kwargsrepr`.

@@ -72,7 +72,7 @@ class Interruptions:
 
 def _call_in_child(call: Callable[[], T], hard_limit: object) -> T:
     """
-    Let the hard limit end a blocking call too, so that the task's `finally` blocks run before its child is killed.
+    Run a task so that its hard time limit also interrupts blocking calls, and `finally` blocks run before the kill.
     """
     if not isinstance(hard_limit, ThreadWatch) or threading.current_thread() is not threading.main_thread():
         return call()
@@ -86,9 +86,9 @@ def _call_in_child(call: Callable[[], T], hard_limit: object) -> T:
 
 def holding_soft_limit(send: Callable[[], T], run: TaskRun) -> T:
     """
-    Make a send, and raise a soft limit that falls inside it afterwards.
+    Call `send`, and defer a soft time limit until it has returned.
 
-    The limit is an ordinary exception, which the pool, the drivers and the callers of listeners would swallow.
+    The limit is an ordinary exception, which connection pools, drivers and callers of listeners would swallow.
     """
     limit = _soft_limit.get()
     if limit is None or limit.run is not run or limit.thread != threading.get_ident() or limit.is_sending:
@@ -130,7 +130,7 @@ class _SoftLimit:
 
 class _SignalWatch(ThreadWatch):
     """
-    Enforces a soft limit with a signal, as Celery's prefork pool does.
+    Enforces a soft time limit with SIGUSR1, as Celery's prefork pool does.
 
     Unlike an exception that another thread sets, a signal also ends a sleep or a read.
     """
@@ -152,10 +152,10 @@ class _SignalWatch(ThreadWatch):
 
 def protect_chords(backend: Any) -> None:
     """
-    Keep time limits and terminations away while this backend counts a member of a chord, and so may send its body.
+    Defer time limits and terminations while a result backend counts a chord's member, and so may send the chord's body.
 
     Celery marks the chord as done in a `finally` block, even if the body was not sent. A kill is safe, as it skips
-    that. No signal surrounds the count, so its method is wrapped, once.
+    that block. Celery has no hook here, so `on_chord_part_return` is wrapped, once.
     """
     count = backend.on_chord_part_return
     if getattr(count, "func", None) is not _call_spared:

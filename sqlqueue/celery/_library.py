@@ -1,5 +1,5 @@
 """
-One attached Celery application: its tasks as jobs, and what surrounds their runs.
+Registers a Celery application's tasks as jobs, and sets up the processes that run them.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ __all__ = ["CeleryLibrary"]
 
 class CeleryLibrary:
     """
-    `Library` in `_model/jobs/tasks.py` documents the methods that `Applications` passes on.
+    One attached Celery application. `Library` in `_model/jobs/tasks.py` documents most methods.
     """
 
     def __init__(self, app: Celery, bridge: Bridge, schedules: bool, queues: frozenset[str] | None) -> None:
@@ -74,7 +74,7 @@ class CeleryLibrary:
     @property
     def is_set_up(self) -> bool:
         """
-        Whether the signals of a worker's start have been sent ahead of `serving`.
+        Whether Celery's worker init signals were sent before `serving` is entered.
         """
         return self._forks or self._command is not None
 
@@ -91,7 +91,7 @@ class CeleryLibrary:
 
     def set_command(self, setup: CommandSetup | None, consumer: object = None) -> None:
         """
-        Run tasks as `celery worker` has been told to, or with None as a worker of our own again.
+        Apply the flags of `celery worker` to the tasks. None switches back to a plain sqlqueue worker.
         """
         self._command = setup
         self._worker.consumer = consumer
@@ -120,7 +120,7 @@ class CeleryLibrary:
 
     def registered(self, name: str) -> Task | None:
         """
-        The task, if this process has its code. It is registered as a job if that has not happened yet.
+        Look up a Celery task, and register it as a job if needed. None if this process lacks its code.
         """
         if not (self.app.finalized or self.app.autofinalize):
             return None

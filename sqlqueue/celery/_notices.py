@@ -1,5 +1,5 @@
 """
-Tells Celery of an ending that its tracer has not seen, with the calls that its own worker would make.
+Runs notices: tells Celery that sqlqueue has ended a task, with the calls that Celery's worker would make.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _info(error: Exception) -> ExceptionInfo:
 
 def _is_new(record: logging.LogRecord) -> bool:
     """
-    A log filter that drops errors during a notice, whose failure has been logged and reported already.
+    A log filter that drops errors during a notice: the task's failure is already logged and reported.
     """
     if record.levelno < logging.ERROR:
         return True

@@ -1,5 +1,5 @@
 """
-The start and the end of the processes that run Celery's tasks.
+Startup and shutdown of the processes that run Celery's tasks.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ signals.celeryd_init.connect(_keep_flags)
 
 class CommandSetup(NamedTuple):
     """
-    What `celery worker` has made of its flags. A child that is not forked learns of them only through this.
+    The resolved flags of `celery worker`. A spawned child process has no other source for them.
     """
 
     hostname: str
@@ -53,7 +53,7 @@ class CommandSetup(NamedTuple):
 @contextmanager
 def as_worker(worker: WorkerInfo) -> Iterator[None]:
     """
-    Send the signals of Celery's worker, for one of our own.
+    Send Celery's init and shutdown signals around our worker.
     """
     app = worker.app
     options = {"concurrency": worker.concurrency}
@@ -136,7 +136,7 @@ def _unwind(own_handler: object, number: int, frame: FrameType | None) -> None:
 
 def _install_fixups(worker: WorkerInfo) -> None:
     """
-    Let Celery close Django's connections around each task. It begins that at `worker_init`, which only forks inherit.
+    Let Celery close Django's connections around each task. A spawned child misses `worker_init`, which sets that up.
     """
     for fixup in worker.app._fixups:  # noqa: SLF001  # no public way leads to them
         if hasattr(fixup, "on_worker_init"):

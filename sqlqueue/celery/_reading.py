@@ -1,5 +1,5 @@
 """
-The queries behind Celery's read-only questions.
+The queries for `celery inspect`, probes and queue counts.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> di
     Call `query(connection, tables)` on each shard. Returns the results by the name of the shard.
 
     Args:
-        needs_all: otherwise one is enough, so that a probe does not restart all workers because one shard is down.
+        needs_all: raise if any shard is down. Otherwise one is enough, so a probe does not restart all workers.
     """
     results = {}
     shards = each_shard(queue)

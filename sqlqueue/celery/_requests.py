@@ -1,5 +1,5 @@
 """
-From a stored message to Celery's own `Request`, through which its worker tells backends, hooks and signals.
+Turns a stored message into Celery's `Request`, which calls result backends, task hooks and Celery's signals.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ NO_CANVAS: tuple[object, ...] = ({}, dict.fromkeys(("callbacks", "errbacks", "ch
 @dataclass(eq=False)
 class WorkerInfo:
     """
-    The sender of the signals that Celery's worker and its consumer would send.
+    Stands in for Celery's worker and consumer as the `sender` of Celery's signals.
     """
 
     app: Celery
@@ -113,7 +113,7 @@ def counts_in_sorted_set(request: Any) -> bool:
 
 def wait_for_chord(request: Any) -> None:
     """
-    Release the job while its chord is locked.
+    Release the running job if its Celery chord is locked.
 
     From Celery 5.7 on, the last member of a chord locks it in Redis while it sends the body. If its process has died
     there, counting it again sends the body only once that lock has expired.

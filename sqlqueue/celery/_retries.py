@@ -24,7 +24,7 @@ _watches: WeakValueDictionary[str, RetryWatch] = WeakValueDictionary()
 
 class RetryWatch:
     """
-    Sees the sends of this process during one run, also those to a real broker.
+    Watches this process's sends during one run, also to a broker, for the task's retry.
     """
 
     def __init__(self, task: Task, run: TaskRun) -> None:

@@ -1,5 +1,5 @@
 """
-Where Celery means a message to go: to which queues, and through whose broker.
+Works out which queues and which broker Celery would send a message to.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def _bindings(queue: kombu.Queue) -> list[Any]:
 
 def _exchanges_after_delay(queues: Iterable[kombu.Queue], key: str) -> set[str]:
     """
-    Celery binds every exchange but the direct ones to the delay queues, with the routing keys of its queues.
+    The exchanges that a delayed message reaches. Celery binds all but direct ones, by their queues' routing keys.
     """
     bindings = [binding for queue in queues for binding in _bindings(queue) if binding.exchange.type != "direct"]
     return {binding.exchange.name for binding in bindings if _matches_topic(binding.routing_key, key)}
@@ -79,7 +79,7 @@ def _exchanges_after_delay(queues: Iterable[kombu.Queue], key: str) -> set[str]:
 
 def _matches_topic(pattern: str, key: str) -> bool:
     """
-    AMQP's rules: `*` is one word, and `#` any number of them. A regular expression could take exponential time.
+    Match an AMQP topic pattern: `*` is one word, `#` any number. A regular expression could take exponential time.
     """
     words = _words(key)
     ends = {0}  # how many words the pattern so far can cover
@@ -140,7 +140,7 @@ def is_own_broker(app: Celery, connection: kombu.Connection) -> bool:
 
 def _address(connection: kombu.Connection) -> tuple[object, ...]:
     """
-    Defaults count as None, because a transport fills them in when it connects.
+    A broker's address for comparison. Defaults count as None: a transport fills them in on connecting.
     """
     transport = SAME_TRANSPORTS.get(connection.transport_cls, connection.transport_cls)
     host = None if connection.hostname in LOCAL_HOSTS else connection.hostname

@@ -1,5 +1,5 @@
 """
-Does what Celery's worker does around its tracer.
+Runs a task through `celery.app.trace`, as Celery's worker does.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Runner:
 
     def _trace(self, run: TaskRun, task: Task, request: Any) -> trace.TraceInfo | None:
         """
-        Returns what the task has raised, if anything.
+        Run a task. Returns Celery's record of what it raised, or None.
         """
         if strategy.logger.isEnabledFor(logging.INFO):
             about = {
@@ -114,7 +114,7 @@ class Runner:
 @lru_cache(maxsize=1024)
 def _limiter(task: str, per_second: float) -> RateOfEachWorker:
     """
-    As in Celery, each worker has the whole rate. Each task has its own limiter, which remembers its last refusal.
+    A task's own limiter for `rate_limit`, which remembers its last refusal. As in Celery, the rate is per worker.
     """
     count = math.ceil(per_second)
     return RateOfEachWorker(count, count / per_second)

@@ -1,5 +1,5 @@
 """
-Surrounds each send: it holds a soft time limit back, translates an outage, and notes errors that Celery only logs.
+Wraps each send: defers a soft time limit, raises outages as Kombu's error, and records errors that Celery only logs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ __all__ = ["send_guarded"]
 
 def send_guarded(send: Callable[..., object], /, *args: Any, **kwargs: Any) -> object:
     """
-    Send one message, with its publish signals.
+    Call Celery's `send`, deferring soft time limits and translating outages.
     """
     run = current_task()
     call = partial(send, *args, **kwargs)
@@ -46,9 +46,9 @@ def _send_in_run(send: Callable[[], object], run: TaskRun) -> object:
 
 def _is_sent_by_tracer() -> bool:
     """
-    Whether Celery's tracer is calling a signature or the backend, and not the task's function or one of its hooks.
+    Whether this send comes from `celery.app.trace` calling a signature or the backend, not from the task or its hooks.
 
-    It has no signal between the function and those calls.
+    It inspects the stack, because Celery sends no signal in between.
     """
     is_in_tracer = False
     for frame in reversed(list(frames_from(inspect.currentframe()))[1:]):  # this frame would form a cycle
@@ -63,7 +63,7 @@ def _is_sent_by_tracer() -> bool:
 
 def _note_refused_body(record: logging.LogRecord) -> bool:
     """
-    A log filter. Celery may refuse a chord's body before it makes a message, as for wrong arguments, and only logs it.
+    A log filter that records a failed send of a chord's body. Celery only logs some, as for wrong arguments.
     """
     run = current_task()
     error = record.exc_info[1] if record.exc_info else None

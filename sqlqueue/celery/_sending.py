@@ -39,7 +39,7 @@ __all__ = ["Producer", "first_priority_of"]
 
 MAX_COUNTED_RETRIES = 1000
 PATIENCE_OF_BROKERS_WORKER = 300.0
-"""Seconds that its tasks wait for the database. It would acknowledge a task whose link or retry was not sent."""
+"""Seconds that sends in a broker's worker wait for the database. It would ack a task whose link or retry was lost."""
 FOR_THE_BROKER = (
     "compression",
     "confirm_timeout",
@@ -113,7 +113,7 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         run: TaskRun | None,
     ) -> BoundJob | None:
         """
-        The job for a message, or None if that is a retry of `run`, which takes it.
+        The job for a message, or None for a retry of the running task, which is recorded in `run`.
         """
         args, kwargs, embed = body
         name = headers["task"]
@@ -190,7 +190,7 @@ def first_priority_of(broker: str) -> str:
 
 def _patience(policy: Mapping[str, Any] | None) -> float:
     """
-    The sum of the pauses of a retry policy. Celery's default only replaces a stale connection, as our pools do anyway.
+    Seconds to retry a send: the sum of the policy's pauses. Celery's default only reconnects, as our pools do anyway.
     """
     if not policy or policy == DEFAULTS["task_publish_retry_policy"]:
         return math.inf if _is_beat.get() else 0.0

@@ -1,5 +1,5 @@
 """
-The settings by which an application is attached without code, and the queues that they stand for.
+Reads the `sqlqueue_*` settings for our Celery loader, and builds the Queue that they describe.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def read_setting(app: Celery, option: str) -> Any:
 
 def moved_queues(app: Celery) -> Any:
     """
-    The argument `queues` of `attach`. An empty variable means none, and must not be taken for all.
+    The configured `queues` for `attach`. An empty `CELERY_SQLQUEUE_QUEUES` means none, not all.
     """
     if read_setting(app, "queue") is not None:  # ignoring this slip would move all queues
         raise OptionError("there is no setting CELERY_SQLQUEUE_QUEUE: use CELERY_SQLQUEUE_QUEUES")
@@ -46,7 +46,7 @@ def moved_queues(app: Celery) -> Any:
 
 def queue_for(app: Celery, url: Any) -> Queue:
     """
-    The queue in this database with the application's settings. Applications with the same ones share it.
+    The Queue for a database URL and an application's settings. Applications with equal ones share it.
     """
     options = {option: value for option in QUEUE_OPTIONS if (value := read_setting(app, option)) is not None}
     database = consumer_url(url)

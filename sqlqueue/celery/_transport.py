@@ -1,5 +1,5 @@
 """
-What an attached application gets for a connection to its broker. It can probe the database, and count or purge a queue.
+The Kombu transport of an attached application. It can only probe the database, and count or purge a queue.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class QueueCounts(NamedTuple):
 
 class Unsupported(NotConfigured, AttributeError):
     """
-    An AttributeError too, so that `hasattr` works on a channel.
+    Raised for a channel method that we lack. An AttributeError, so that `hasattr` works.
     """
 
 
@@ -57,7 +57,7 @@ class Channel(base.StdChannel):  # type: ignore[misc]  # Kombu has no types
 
     def queue_declare(self, queue: str = "", *flags: object, **options: object) -> QueueCounts:
         """
-        Count a queue. It needs no declaration, but `SimpleQueue` makes one before it counts.
+        Count a queue's due jobs and workers. Nothing is declared, but `SimpleQueue` calls this to count.
         """
         due = read_shards(self._queue, partial(count_due, queue=queue), needs_all=True)
         by_shard = read_shards(self._queue, healthy_workers, needs_all=True)
@@ -121,7 +121,7 @@ class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
 
 class Connection(kombu.Connection):  # type: ignore[misc]  # Kombu has no types
     """
-    It holds no socket that could break, so each probe asks the database again.
+    A Kombu connection without a socket that could break, so each probe queries the database again.
     """
 
     def connect(self) -> Any:
@@ -150,7 +150,7 @@ def label_of(queue: Queue | None) -> str:
 
 def purge(queue: Queue, name: str) -> int:
     """
-    Delete a queue's waiting jobs, unless the command line means another broker.
+    Delete a queue's waiting jobs. Refuses if `celery -b` names another broker.
     """
     url = _broker_of_command()
     if url and not (url.startswith(BROKER_SCHEME) and broker_label(consumer_url(url)) == label_of(queue)):
@@ -164,7 +164,7 @@ def purge(queue: Queue, name: str) -> int:
 
 def _broker_of_command() -> str | None:
     """
-    The value of `celery -b`. The start script of a worker may still name the old broker, and mean its own queues.
+    The value of `celery -b`. None for `celery worker`, whose start script may still name the old broker.
     """
     context = click.get_current_context(silent=True)
     root = context and context.find_root()

@@ -102,7 +102,7 @@ def _database_url(app: Celery) -> object:
 
 class _AttachOnUse:
     """
-    Wraps an attribute through which one of Celery's classes reaches the broker.
+    A descriptor that attaches an application when Celery first uses an attribute that reaches the broker.
 
     It has to be on the class. Celery creates the loader when it first reads a setting, which may be halfway through
     making `app.control`, too late to replace that object.

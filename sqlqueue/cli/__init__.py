@@ -1,5 +1,5 @@
 """
-The program `sqlqueue`: every command parses its options, calls the library and prints.
+The program `sqlqueue`: every command parses its options, calls the API and prints.
 """
 
 from importlib import import_module

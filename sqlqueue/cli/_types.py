@@ -22,7 +22,7 @@ MIB = 1024 * 1024
 
 class Parsed(click.ParamType):  # type: ignore[type-arg,unused-ignore]  # generic only in newer versions of click
     """
-    A value that one of the library's parsers reads.
+    A click type that converts with a parser function.
     """
 
     def __init__(self, name: str, parse: Callable[[str, str], object]) -> None:
@@ -65,7 +65,7 @@ TIMESTAMP = Parsed("time", parse_timestamp)
 
 def choice(values: Iterable[str]) -> Any:
     """
-    One of these words, in any letter case.
+    A case-insensitive click choice.
     """
     # click would match an enum by its members' names.
     return click.Choice([str(value) for value in values], case_sensitive=False)

@@ -1,5 +1,5 @@
 """
-The parts that all commands share: the options for the application and its database, and errors in one line.
+What all commands share: options for the application and its database, and one-line errors.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def warn(*texts: str) -> None:
 @contextmanager
 def user_code(setting: str) -> Iterator[None]:
     """
-    Run code of the application. Its errors are shown with their traceback, a missing module in one line.
+    Wrap a block that runs application code. Errors are shown with their traceback, a missing module in one line.
 
     Args:
         setting: what led to this code, as in "--app shop:queue".
@@ -163,7 +163,7 @@ def _remember(context: click.Context, option: click.Parameter, value: Any) -> No
 
 def _common(names: str, metavar: str, help: str, **settings: Any) -> Decorator:
     """
-    An option that `find_queue` reads, so that no command has to pass it on.
+    A click option whose value is stored in the context for `find_queue`, so no command has to pass it on.
     """
     return click.option(*names.split(), metavar=metavar, help=help, expose_value=False, callback=_remember, **settings)
 
@@ -196,7 +196,7 @@ def open_queue(
     *, needs_app: bool = False, may_create: bool = False, shards: Literal["all", "any", "one"] = "all"
 ) -> Queue:
     """
-    `open_whole_queue` for a command that works on one database at a time. See `on_all_shards`.
+    Open the queue of one database. With shards it raises, and `on_all_shards` reruns the command for each.
 
     Args:
         shards: whether the command must succeed on "all" shards or on "any"; "one" if it cannot run on several.
@@ -232,7 +232,7 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, looku
 
 def find_queue(*, needs_app: bool = False, lookup: Lookup = import_app) -> Queue:
     """
-    Find the queue that the options name. Without an application it is a plain one.
+    Find the Queue that the options name. Without an application, make one with no jobs.
     """
     context = click.get_current_context()
     if isinstance(shard := context.meta.get(CURRENT_SHARD), Queue):
@@ -266,7 +266,7 @@ def _is_url_from_project() -> bool:
 
 def _keeps_its_database(queue: Queue) -> bool:
     """
-    Earlier releases read no pyproject.toml of a parent directory. A command that worked then must keep its database.
+    Whether a given --app's own database overrides `url` in a parent's pyproject.toml, which old releases did not read.
     """
     is_url_from_above = started_in() is not None and _given("url") is None
     has_database = bool(queue.shards) or parts_of(queue).database.source is not None
@@ -275,7 +275,7 @@ def _keeps_its_database(queue: Queue) -> bool:
 
 def load_jobs(queue: Queue, modules: Iterable[str] = ()) -> None:
     """
-    Import the queue's modules and these, and check their jobs.
+    Import the Queue's `imports` and `modules`, and check their jobs.
     """
     with user_code("imports"):
         parts_of(queue).registry.load(modules)
@@ -304,7 +304,7 @@ def _given(name: str) -> tuple[str, str] | None:
 
 def enter_project() -> None:
     """
-    Give the command its directory and its environment variables, until it ends.
+    Change to the project's root if needed and load the env file, until the command ends.
     """
     context = click.get_current_context()
     if "started_in" in context.obj:  # child processes inherit it, with the directory and the variables
@@ -328,9 +328,9 @@ def _read_env_file(context: click.Context, path: str, source: str) -> set[str]:
 
 def _enter_root(context: click.Context) -> None:
     """
-    In a subdirectory of the project that the command needs, change to its root.
+    Change from a subdirectory to the project's root, if the command needs its settings or code.
 
-    Only then do the application's relative paths, such as that of a SQLite file, mean what they mean in the root.
+    Only then do the application's relative paths, such as that of a SQLite file, resolve correctly.
     """
     names = ["url", "env_file"] if _names_tables(context) else ["app", "url", "env_file"]
     sources = {name: _given(name) for name in names}

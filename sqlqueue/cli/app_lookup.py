@@ -1,5 +1,5 @@
 """
-From the value of `--app` to the application's Queue.
+Resolves `--app` to the application's Queue.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class App:
 
 def import_app(app: re.Match[str], setting: str) -> App:
     """
-    Import the application that a match of `APP` names.
+    Import the application from a parsed `--app` value.
 
     Args:
         setting: what errors begin with, as in "--app shop:queue".
@@ -122,7 +122,7 @@ def _missing(name: str, value: object, *, may_be_module: bool) -> str:
 
 def _origin(module: ModuleType) -> str:
     """
-    Where a module comes from. Another one of the same name may shadow the intended one.
+    Say where a module was loaded from, since it may shadow the intended one.
     """
     folders = ", ".join(getattr(module, "__path__", ()))  # a namespace package has no file
     return f"it was loaded from {getattr(module, '__file__', None) or folders or 'Python itself'}"
@@ -130,7 +130,7 @@ def _origin(module: ModuleType) -> str:
 
 def import_hint(error: BaseException) -> str:
     """
-    The end of a message about a module that was not found, if it lies near the current directory. Otherwise empty.
+    Advice to append to an import error, if the missing module lies near the current directory. Otherwise empty.
     """
     name = error.name if isinstance(error, ModuleNotFoundError) else None
     if not name or "." in name:

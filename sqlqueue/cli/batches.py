@@ -1,5 +1,5 @@
 """
-The commands about batches: `batches list`, `show` and `cancel`.
+`sqlqueue batches list`, `show` and `cancel`.
 """
 
 from __future__ import annotations

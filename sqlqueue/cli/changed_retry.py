@@ -24,7 +24,7 @@ __all__ = ["read_assignments", "retry_changed"]
 
 def read_assignments(assignments: Sequence[str]) -> dict[str, TypedText]:
     """
-    The values of `--set` by name. That of a bare name is asked for, which keeps a secret out of the shell's history.
+    Parse the `--set` options. A bare name prompts for its value, which keeps secrets out of the shell's history.
     """
     values = {}
     for assignment in assignments:

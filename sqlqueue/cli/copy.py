@@ -1,5 +1,5 @@
 """
-The command `copy`, which copies a queue to another database.
+`sqlqueue copy`: copies a queue to another database.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ __all__ = ["find_double_import"]
 
 def find_double_import(spec: str) -> tuple[str, str] | None:
     """
-    Return the problem and its remedy, if there is one. Call it after the jobs are imported.
+    Detect an application imported under two names, after its jobs are loaded. Returns problem and remedy, or None.
 
     Args:
         spec: the value of `--app`.

@@ -1,5 +1,5 @@
 """
-The file of environment variables that `--env-file` or `env_file` names.
+Loads the dotenv file that `--env-file` or `env_file` names.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def unset_variables(names: set[str]) -> None:
 
 def env_file_hint(options: Mapping[str, object]) -> str:
     """
-    The end of a message about a setting that a `.env` in the current directory may have. Empty without such a file.
+    Advice to append to an error: use `--env-file`. Empty unless the current directory has an unread `.env`.
 
     Args:
         options: the command's common options.

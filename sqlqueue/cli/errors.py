@@ -1,5 +1,5 @@
 """
-Errors in one line.
+The CLI's exceptions, which print as one line.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class NotHere(Failure):
 @contextmanager
 def in_one_line() -> Iterator[None]:
     """
-    Turn errors of the library and of the database into a `Failure`.
+    Turn sqlqueue's and the database's errors into a one-line `Failure`.
     """
     try:
         yield

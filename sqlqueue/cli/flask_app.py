@@ -26,8 +26,8 @@ def flask_context(given: object) -> Iterator[str | None]:
     """
     Enter the given application's context, or else that of the one which `flask` finds in the current directory.
 
-    Most projects can take a revision without their application. So a failure to load it is only yielded, and added to
-    a later error.
+    An Alembic revision can usually be written without the application. So a failure to load it is only yielded, and
+    added to a later error.
     """
     try:
         app: Any = given if is_flask_app(given) else _load()

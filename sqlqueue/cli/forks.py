@@ -30,7 +30,7 @@ METRICS_PREFIX = "sqlqueue-metrics-"
 @contextmanager
 def sharing_metrics() -> Iterator[None]:
     """
-    Give Prometheus's client a temporary directory for the metrics of several processes, unless it has one.
+    Give prometheus_client a temporary directory for its multiprocess mode, unless it has one.
     """
     with ExitStack() as stack:
         if not os.environ.get(METRICS_VARIABLE):

@@ -1,5 +1,5 @@
 """
-A worker under a library's own command, which keeps the main thread and the signals.
+Our worker inside `celery worker` or `dramatiq`, which keep the main thread and the OS signals.
 
 The command's flags choose queues and concurrency. Our other options come from the variable `SQLQUEUE_WORKER_OPTIONS`.
 """
@@ -56,10 +56,10 @@ class HostedWorker:
 
     Args:
         node: the library's name for this worker, which becomes the end of ours.
-        defaults: options of the `Worker`, unless the variable has them.
+        defaults: options of the `Worker`, unless `SQLQUEUE_WORKER_OPTIONS` has them.
 
     Raises:
-        OptionError: the variable is not valid.
+        OptionError: that variable is not valid.
     """
 
     def __init__(self, queue: Queue, queues: Collection[str], *, node: str | None = None, **defaults: Any) -> None:
@@ -120,7 +120,7 @@ class HostedWorker:
 
 def set_up_loggers() -> None:
     """
-    Make our loggers fit into a configuration that was written without them.
+    Re-enable our loggers after `dictConfig`, and hide per-job info lines by default.
     """
     jobs = logging.getLogger("sqlqueue.jobs")
     for logger in (logging.getLogger("sqlqueue"), jobs):

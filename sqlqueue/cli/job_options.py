@@ -1,5 +1,5 @@
 """
-Options and helpers that the commands about jobs share.
+Options and helpers shared by the job commands.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class _Id(click.IntRange):
 
 class _Ids(_Id):
     """
-    Ids with commas or whitespace between them. See `joined_ids`.
+    A click type for ids separated by commas or whitespace.
     """
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
@@ -57,7 +57,7 @@ class _Ids(_Id):
 
 def joined_ids(context: click.Context, parameter: click.Parameter, lists: Sequence[list[int]]) -> tuple[int, ...]:
     """
-    The callback of a repeatable parameter of the type `JOB_IDS`.
+    A click callback that flattens repeated lists of ids.
     """
     return tuple(id for ids in lists for id in ids)
 
@@ -104,7 +104,7 @@ def change_each(
 
 def open_with_cutoff(read_cutoff: Callable[[QueueDatabase], T], *, needs_app: bool = False) -> tuple[Queue, T]:
     """
-    `open_queue`, and a cutoff that excludes later jobs. All shards' cutoffs are read before the first is changed.
+    Open the queue, and read an id or time that excludes later jobs. It is read on all shards before any is changed.
     """
     queue = open_whole_queue(needs_app=needs_app)
     if queue.shards:

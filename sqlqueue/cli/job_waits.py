@@ -1,5 +1,5 @@
 """
-Why `sqlqueue jobs run` has left a job as it was, and which command ends its wait.
+Explains why `sqlqueue jobs run` left a job unchanged, and which command ends its wait.
 """
 
 from __future__ import annotations

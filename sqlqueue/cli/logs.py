@@ -70,7 +70,7 @@ def _is_console_stream(handler: logging.Handler) -> bool:
 
 def has_log_handlers() -> bool:
     """
-    Whether the application has handlers for the library's lines. Call it before `log_to_stderr` adds its own.
+    Whether the application has log handlers for sqlqueue's records. Call it before `log_to_stderr` adds ours.
     """
     return logging.getLogger("sqlqueue").hasHandlers()
 
@@ -95,7 +95,7 @@ def use_json() -> ExitStack:
 
     def format_console(name: str | None, *arguments: Any, **options: Any) -> logging.LogRecord:
         """
-        Runs for each record, because handlers may be added at any time: Flask adds one on first use of `app.logger`.
+        A record factory that sets console handlers to JSON. They may be added late, as Flask's `app.logger` does.
         """
         logger: Any = logging.root.manager.loggerDict.get(name or "", logging.root)
         while isinstance(logger, logging.Logger):
@@ -137,12 +137,12 @@ def use_json() -> ExitStack:
 @contextmanager
 def log_to_stderr(*, verbose: bool, as_json: bool = False, level: str | None = None) -> Iterator[None]:
     """
-    Print the library's lines unless the application does, and the application's lines unless it has a handler for them.
+    Print sqlqueue's log unless the application does, and the application's log unless it has a handler for that.
 
     The root logger gets no handler, which would turn a later `logging.basicConfig()` into a no-op.
 
     Args:
-        level: replaces the levels of the root logger and of the library's.
+        level: replaces the levels of the root logger and of sqlqueue's.
     """
     root = logging.root
     library = logging.getLogger("sqlqueue")

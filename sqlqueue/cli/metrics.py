@@ -27,10 +27,10 @@ __all__ = ["serving_metrics"]
 @contextmanager
 def serving_metrics(queue: Queue, port: int, *, has_children: bool, runs_jobs: bool) -> Iterator[None]:
     """
-    Serve the metrics on a port for the duration of the block.
+    Serve the metrics on a port during the block.
 
-    The client chooses its mode on import, so the variable set here switches only the children to files. This process
-    keeps the features that the multiprocess mode lacks.
+    prometheus_client chooses its mode on import, so setting `PROMETHEUS_MULTIPROC_DIR` here affects only child
+    processes. This one keeps the features that the multiprocess mode lacks.
     """
     with ExitStack() as stack:
         given = os.environ.get(METRICS_VARIABLE)

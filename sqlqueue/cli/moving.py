@@ -1,5 +1,5 @@
 """
-The commands `take-over` and `hand-back`, which move tasks between a broker and the database.
+`sqlqueue take-over` and `hand-back`: move tasks between a broker and the database.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ def _check_databases(queue: Queue) -> None:
 
 class _Progress:
     """
-    Shows how far a move is. After a signal it ends the move between two tasks, where that doubles none.
+    Prints a move's progress. After SIGINT or SIGTERM it stops between two tasks, so none is duplicated.
     """
 
     def __init__(self, verb: str) -> None:
@@ -175,7 +175,7 @@ class _Progress:
 @contextmanager
 def _reporting(*, dry_run: bool) -> Iterator[Report]:
     """
-    Print the report at the end, also after an error.
+    Yield a move's `Report`, and print it at the end, also after an error.
     """
     verb = "Would move" if dry_run else "Moved"
     progress = _Progress(verb)

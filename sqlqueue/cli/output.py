@@ -48,7 +48,7 @@ STDOUT = "sqlqueue.stdout"
 @dataclass(slots=True)
 class Collected:
     """
-    What a command has found on one shard, for the summary of all.
+    A command's result on one shard, for the summary of all shards.
     """
 
     json: object = None
@@ -58,7 +58,7 @@ class Collected:
 
 def add_to_total(what: str, count: int) -> None:
     """
-    Count something for the last line of a command that runs on several shards.
+    Add to the totals that a command prints after running on several shards.
     """
     if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
         collected.totals[what] += count
@@ -82,7 +82,7 @@ def printable(text: str, *, keep_newlines: bool = False) -> str:
 
 def first_line_of(text: str) -> str:
     """
-    Return the first line that is not blank, escaped.
+    The first non-blank line, escaped.
     """
     return printable(next((line.strip() for line in text.split("\n") if line.strip()), ""))
 
@@ -96,14 +96,14 @@ def cut(text: str, width: int | None) -> str:
 
 def terminal_width() -> int | None:
     """
-    Return the number of columns, or None for a file or a pipe.
+    The number of columns, or None for a file or pipe.
     """
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[object]], *, numbers: Iterable[int] = ()) -> Iterator[str]:
     """
-    Align the columns of a table. The columns in `numbers` are aligned to the right.
+    Align a table's columns, those in `numbers` to the right.
     """
     lines = [tuple(head), *(tuple(printable(str(cell)) for cell in row) for row in rows)]
     widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
@@ -166,7 +166,7 @@ def print_fields(fields: Mapping[str, object]) -> None:
 
 def reserve_stdout(context: click.Context, option: click.Parameter, is_set: bool) -> bool:
     """
-    The callback of a flag whose output a program reads. What the application prints then goes to stderr.
+    The click callback of flags like `--json`. It redirects other output, such as the application's, to stderr.
     """
     if is_set:
         context.meta[STDOUT] = sys.stdout

@@ -26,7 +26,7 @@ SHUTDOWN_POLL_SECONDS = 0.1
 @contextmanager
 def serving_probes(port: int, health: Callable[[], Health]) -> Iterator[None]:
     """
-    Answer probes on all interfaces for the duration of the block.
+    Serve `/live` and `/ready` on all interfaces during the block.
     """
     try:
         server = _Server(port, health)
@@ -43,7 +43,7 @@ def serving_probes(port: int, health: Callable[[], Health]) -> Iterator[None]:
 
 class _Server(socketserver.ThreadingTCPServer):
     """
-    Gives each client a thread. It is no `HTTPServer`, which looks up the host's name and may wait long for that.
+    The threaded server for health probes. Not an `HTTPServer`, whose lookup of the host's name can be slow.
     """
 
     allow_reuse_address = os.name == "posix"  # on Windows it would let two workers share the port

@@ -1,7 +1,7 @@
 """
 The group of all commands.
 
-It imports a command when it is needed, so `--help` and `--version` load neither SQLAlchemy nor the library.
+It imports commands lazily, so `--help` and `--version` load neither SQLAlchemy nor the queue.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ MEANT = {
 
 class _Placeholder(click.Command):
     """
-    Stands for a command in the help of the group.
+    Stands in for an unimported command in `--help`.
     """
 
 
@@ -77,7 +77,7 @@ class _LazyCommands(UserDict[str, click.Command]):
 
 class Program(click.Group):
     """
-    The group of all commands. It shows errors of the library and of the database in one line.
+    The group of all commands. It shows sqlqueue's and the database's errors in one line.
     """
 
     def main(self, *args: Any, **options: Any) -> Any:

@@ -39,7 +39,7 @@ def read_settings(path: Path, label: str) -> dict[str, str]:
 
 def env_file_in(path: Path) -> str | None:
     """
-    The setting `env_file`. A faulty file has none, because it must not stop a command that needs no other setting.
+    `env_file` from a pyproject.toml. None if that is invalid, which must not stop a command that needs nothing from it.
     """
     try:
         return read_settings(path, PYPROJECT).get("env_file")
@@ -82,7 +82,7 @@ def find_root(given: Mapping[str, str | None], warn: Callable[[str], None]) -> P
 
 def move_to(root: Path) -> None:
     """
-    Make the root the current directory. Modules in the previous one can still be imported, but hide no others.
+    Change to the project's root. Modules in the previous directory stay importable, but shadow no others.
     """
     previous = os.getcwd()
     sys.path[:] = [entry for entry in sys.path if entry != previous]  # `python -m` has put it first

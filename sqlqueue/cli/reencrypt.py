@@ -1,5 +1,5 @@
 """
-The command `reencrypt`, which re-encrypts stored arguments with the first encryption key.
+`sqlqueue reencrypt`: re-encrypts stored arguments with the first encryption key.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """
-The commands about schedules: `schedules list`, `pause`, `resume`, `run` and `forget`.
+`sqlqueue schedules list`, `pause`, `resume`, `run` and `forget`.
 """
 
 from __future__ import annotations

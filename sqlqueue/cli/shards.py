@@ -30,10 +30,10 @@ Question: TypeAlias = Callable[[QueueDatabase], object]
 
 class HasShards(Exception):
     """
-    Raised by `open_queue`, before the command has done anything.
+    Makes `on_all_shards` rerun a command for each shard. Raised before it has done anything.
 
     Args:
-        ask_first: what all shards are asked at once, before the command runs on those that have answered.
+        ask_first: a query that first runs on all shards at once. The command runs where it succeeded.
     """
 
     def __init__(self, queue: Queue, *, one_is_enough: bool, ask_first: Question = QueueDatabase.now) -> None:
@@ -124,7 +124,7 @@ def _summary(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
 
 def _merged(values: Mapping[str, Any]) -> Any:
     """
-    Numbers are added up. Collections are joined, and their items name their shard.
+    Merge the shards' JSON values: add numbers, and join collections, whose items name their shard.
     """
     first = next(iter(values.values()))
     if isinstance(first, dict):

@@ -1,5 +1,5 @@
 """
-From the value of `--app` to the Queue of a Celery application or a Dramatiq broker.
+Resolves `--app` to the Queue of a Celery application or a Dramatiq broker.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ NO_LIBRARY = (
 
 def import_task_app(app: re.Match[str], setting: str) -> App:
     """
-    `import_app`, which also takes what the commands `celery -A` and `dramatiq` take.
+    Import `--app`, which here may also be what `celery -A` or `dramatiq` takes.
     """
     value = import_value(app, setting)
     queues = {*_celery_queues(value), *_dramatiq_queues(value)}

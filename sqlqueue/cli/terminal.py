@@ -17,7 +17,7 @@ STDIN = 0
 @contextmanager
 def restoring_terminal() -> Iterator[None]:
     """
-    pdb's line editor turns the echo off while it waits, and a thread that is cut short cannot turn it on again.
+    Restore the terminal after the block. pdb turns echo off at its prompt, and a thread cut short leaves it off.
     """
     if sys.platform == "win32" or not os.isatty(STDIN):
         yield
@@ -35,7 +35,7 @@ def restoring_terminal() -> Iterator[None]:
 
 def _is_in_background() -> bool:
     """
-    The terminal then belongs to the shell, and a change would suspend this process.
+    Whether this process is in the shell's background, where changing the terminal would suspend it.
     """
     try:
         return os.tcgetpgrp(STDIN) != os.getpgrp()

@@ -62,10 +62,10 @@ def place_order(session: Session, email: str) -> Order:
 
 def run(echo: Callable[[str], object] = click.echo) -> None:
     """
-    Tell the story and run its commands, in a few seconds.
+    Run the narrated demo, which takes a few seconds.
 
     Args:
-        echo: prints the story. The commands print their own output.
+        echo: prints the narration. The commands print their own output.
 
     Raises:
         DemoFailed: the numbers are not what the queue promises.
@@ -110,7 +110,7 @@ def run(echo: Callable[[str], object] = click.echo) -> None:
 
 def _run_command(command: str, url: str) -> None:
     """
-    Run a command of the program as if it were typed.
+    Run a `sqlqueue` command as if it were typed.
     """
     click.echo(f"\n$ sqlqueue {command}")
     # The URL is given here, so that no setting of the user's can lead to another database.

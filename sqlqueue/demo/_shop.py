@@ -101,7 +101,7 @@ def place_order(session: Session, number: int) -> None:
 @contextmanager
 def open_shop() -> Iterator[Queue]:
     """
-    Take orders and work on them in a temporary database until the block ends.
+    Simulate orders and run a worker on a temporary database during the block.
     """
     closing = threading.Event()
 

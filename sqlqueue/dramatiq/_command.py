@@ -23,7 +23,7 @@ __all__ = ["Command", "find_command"]
 @dataclass(eq=False)
 class Command:
     """
-    Ends this process with the signal that Dramatiq waits for, so that it shuts down as usual.
+    A worker process of the `dramatiq` command. It ends itself with SIGTERM, so Dramatiq shuts down as usual.
     """
 
     processes: int
@@ -53,7 +53,7 @@ class Command:
 
 def find_command(worker: dramatiq.Worker) -> Command | None:
     """
-    The command that is starting this worker, or None in any other program. No hook tells them apart.
+    Find the `dramatiq` command in the call stack, as no hook reveals it. None if another program starts the worker.
     """
     for frame, _ in traceback.walk_stack(inspect.currentframe()):
         if frame.f_globals.get("__name__") == "dramatiq.cli" and frame.f_locals.get("worker") is worker:

@@ -23,7 +23,7 @@ __all__ = ["Takeover"]
 
 class Takeover:
     """
-    The broker calls its methods in their order, from the hooks of `Worker.start` and `Worker.stop`.
+    Puts our worker into a Dramatiq `Worker`. Our broker calls these methods in order, from the boot and shutdown hooks.
     """
 
     def __init__(self, worker: dramatiq.Worker, queue: Queue, library: DramatiqLibrary) -> None:
@@ -62,7 +62,7 @@ class Takeover:
 
 class _WorkQueue:
     """
-    What `Worker.join` waits for. It stays empty. It is no subclass of `PriorityQueue`, which gevent replaces.
+    An empty stand-in for the queue that Dramatiq's `Worker.join` waits on. No `PriorityQueue`: gevent replaces that.
     """
 
     unfinished_tasks = 0

@@ -1,5 +1,5 @@
 """
-What the tools of an operator ask about one Dramatiq actor.
+Lets the CLI and the dashboard show and edit a Dramatiq task.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["DramatiqHooks"]
 
 class DramatiqHooks:
     """
-    `TaskHooks` in `_model/jobs/tasks.py` documents the methods.
+    Implements `TaskHooks` (`_model/jobs/tasks.py`) for an actor.
     """
 
     def __init__(self, actor: dramatiq.Actor[..., Any]) -> None:

@@ -72,7 +72,7 @@ class DramatiqLibrary:
     @contextmanager
     def hosted(self) -> Iterator[None]:
         """
-        Leave the hooks for boot and shutdown to Dramatiq's own `Worker`.
+        Within the block, skip the boot and shutdown hooks: Dramatiq's `Worker` calls them.
         """
         with self._serving.using(nullcontext), self._claiming.using(nullcontext):
             yield
@@ -152,7 +152,7 @@ class DramatiqLibrary:
 
     def tell(self, task: StoredTask) -> None:
         """
-        Skip and reject a message that has ended without Dramatiq, as it does with one that is too old.
+        Run a notice: call the skip and nack hooks for a task that sqlqueue ended, as Dramatiq does for expired ones.
         """
         ending = task.entry["ending"]
         message = MessageProxy(self._message(TaskRun(task), ending["name"], task))

@@ -33,7 +33,7 @@ def encode_fields(fields: dict[str, Any]) -> Any:
 
 def restore_message(task: StoredTask, deadline: datetime | None, *, has_started_over: bool) -> dramatiq.Message[Any]:
     """
-    The message of a task that Dramatiq has sent, adjusted to its row.
+    Rebuild a stored Dramatiq message, with its age and retries adjusted to the job's row.
     """
     assert task.message is not None
     fields = task.message["fields"] | {"args": task.args, "kwargs": task.kwargs}

@@ -25,10 +25,10 @@ START_TIME_FIELD = 19  # of /proc/PID/stat, counted after the name
 
 def end_with_main_process(hand_back: Callable[[], object], *, ends_forks: bool) -> None:
     """
-    Watch the main process in a thread.
+    Start a thread that calls `hand_back` and exits when Dramatiq's main process dies.
 
     Args:
-        ends_forks: also end the fork processes, which run none of our code. This works on Linux only.
+        ends_forks: also end Dramatiq's fork processes, which run none of our code. Linux only.
     """
     start_thread("sqlqueue-parent", _watch, hand_back, ends_forks)
 
@@ -59,8 +59,8 @@ def _has_main_process() -> bool:
 
 def _younger_siblings(parent: int) -> dict[int, int]:
     """
-    Map each younger sibling's pid to its start time. Older ones are not Dramatiq's: a script has started them before
-    its `exec dramatiq`.
+    Map each younger sibling process's pid to its start time. Older ones are not Dramatiq's: a script has started them
+    before its `exec dramatiq`.
     """
     found = {}
     with suppress(OSError):

@@ -1,5 +1,5 @@
 """
-What Dramatiq's `Worker` gets in place of its worker threads.
+Replaces the threads of Dramatiq's `Worker`.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ class Runner:
 
     def wait_until_idle(self) -> None:
         """
-        Wait until the actors' queues are empty, unless the worker is paused or has ended. Raises its error.
+        Wait until the actors' queues are empty, or our worker is paused or has ended. Raises its error, if any.
         """
         shard = self._configured.worker.queue
         empty_rounds = 0

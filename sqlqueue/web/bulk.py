@@ -1,7 +1,7 @@
 """
-Bulk actions: count the jobs, ask for confirmation, then work in steps of about a second.
+Bulk actions: count the jobs, ask for confirmation, then work in requests of about a second.
 
-The browser asks for each step and carries the position. Nothing runs in the background, so a server that stops cannot
+The browser sends each request, with the position so far. Nothing runs in the background, so a server that stops cannot
 drop the rest unnoticed: the page says how far it got, and can continue on any server.
 """
 
@@ -78,7 +78,7 @@ ACTIONS = {
 
 def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     """
-    Handle a bulk form. Returns the confirmation page, the progress after one more step, or a closing note.
+    Handle a bulk form. Returns the confirmation page, the progress after another second's work, or a final message.
     """
     given = view.parameters
     if (action := ACTIONS.get(given.get("do", "retry"))) is None:
@@ -164,7 +164,7 @@ def _applying(
 
 def _run(view: View, ids: Sequence[int], asleep_at: datetime | None, *, skips_sleeps: bool) -> int:
     """
-    Make jobs due. A sleep that began after the confirmation page is left, because the form may be sent twice.
+    Make jobs due. A sleep that began after the confirmation page is not ended: the form may be sent twice.
     """
     if asleep_at is None or not skips_sleeps:
         return sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in ids)
@@ -174,7 +174,7 @@ def _run(view: View, ids: Sequence[int], asleep_at: datetime | None, *, skips_sl
 
 def _pin(view: View, wanted: JobFilter, fields: dict[str, object]) -> JobFilter:
     """
-    Exclude the jobs that are pushed or fail from now on. Returns that filter, and adds its bounds to the form's fields.
+    Narrow a filter to exclude jobs that are pushed or fail from now on, and add its bounds to the form's fields.
     """
     before = wanted.before
     last_id = MAX_ID

@@ -1,5 +1,5 @@
 """
-How values are written on the pages.
+Formats values for the dashboard.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ OVERRIDES = re.compile("[\u202a-\u202e\u2066-\u2069]")  # they change the direct
 
 def escape_overrides(html: str) -> str:
     """
-    Show the characters that would reorder text as escapes, as the command line does.
+    Show Unicode's bidirectional overrides as escapes, as the CLI does.
     """
     return OVERRIDES.sub(lambda found: f"\\u{ord(found[0]):04x}", html)
 
 
 def _exact(value: object) -> Markup:
     """
-    Write a value that a form sends back, so that `escape_overrides` leaves it unchanged.
+    Escape a form value with character references, so that `escape_overrides` cannot alter it.
     """
     return Markup(OVERRIDES.sub(lambda found: f"&#{ord(found[0])};", escape(value)))
 
@@ -97,6 +97,6 @@ FILTERS: Mapping[str, Callable[..., object]] = {
 
 def with_notes(outcome: str, notes: list[str]) -> str:
     """
-    Append each note as a sentence. The page adds the last full stop.
+    Append each note to a message as a sentence. The page adds the last full stop.
     """
     return ". ".join([outcome, *(note[0].upper() + note[1:] for note in notes)])

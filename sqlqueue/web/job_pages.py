@@ -38,7 +38,7 @@ MANY_STEPS = 200
 
 def jobs_page(view: View) -> Rendering:
     """
-    Search all states.
+    The page that searches jobs in all states.
     """
     wanted = view.filter()
     if (id := view.integer("id")) is not None:
@@ -61,7 +61,7 @@ def _bulk_actions(state: str) -> list[str]:
 
 def job_counts(view: View) -> Rendering:
     """
-    The tabs with their counts. The list fetches them afterwards, so that it does not wait for a full count.
+    The job list's state tabs with their counts. They are fetched separately, so the list does not wait for them.
     """
     state = view.filter().state
     view.parameters.pop("state", None)  # all tabs share one entry of the cache
@@ -76,7 +76,7 @@ def job_counts(view: View) -> Rendering:
 
 def list_jobs(view: View, wanted: JobFilter, size: int = PAGE_SIZE) -> dict[str, Any]:
     """
-    One page of matches, and the parameters of the next.
+    One page of matching jobs, and the URL parameters of the next.
     """
     tables = view.parts.database.tables
     names = {tables.jobs: "queued jobs", tables.failed: "failed jobs", tables.finished: "finished jobs"}
@@ -98,7 +98,7 @@ def _merge_by_id(
     view: View, rows: list[sa.RowMapping], table: sa.Table, wanted: JobFilter, limit: int
 ) -> list[sa.RowMapping]:
     """
-    In a table that is too large to be searched in time, an id or the key of a signal still finds its job.
+    After a search of `table` timed out, add to `rows` the jobs that it names by id or by a signal's key.
     """
     search = view.parts.admin.reports.search(visible_only=True)
     ids = {id for term in search.with_receivers(wanted).terms for id in term.job_ids}
@@ -107,7 +107,7 @@ def _merge_by_id(
 
 def failed_page(view: View) -> Rendering:
     """
-    Failed jobs by cause, and in the order of their failures.
+    The page of failed jobs: grouped by cause, and newest first.
     """
     view.parameters.pop("q", None)  # arguments are searched on the page of all jobs: SQL alone could not group by them
     wanted = view.filter(state="failed")
@@ -146,7 +146,7 @@ def failed_page(view: View) -> Rendering:
 
 def job_page(view: View) -> Rendering:
     """
-    A job in any state.
+    The page of one job, in any state.
     """
     id = view.path["id"]
     if (job := view.queue.lookup(id)) is None:
@@ -199,7 +199,7 @@ def _children(view: View, job: JobRecord) -> dict[str, Any] | None:
 
 def _may_have_children(view: View, job: JobRecord) -> bool:
     """
-    Whether jobs below this one may be unfinished. The search is too slow for the page of a queued job, which reloads.
+    Whether a job may have unfinished descendants. Assumed for a queued job with joins: its page reloads too often.
     """
     has_joins = any(step.batch is not None for step in job.steps)
     if not has_joins or job.state in QUEUED:

@@ -72,7 +72,7 @@ def _overview(view: View) -> Rendering:
 
 def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[str, Any]:
     """
-    The figures of each queue, which are capped if exact counts take too long.
+    The overview's row for each queue. Counts are capped if exact ones take too long.
     """
     database = view.parts.database
     exact = view.read_cached("exact counts", queue_stats)

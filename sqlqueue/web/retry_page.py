@@ -47,7 +47,7 @@ class Field(NamedTuple):
 
 def retry_page(view: View, problem: str | None = None) -> Rendering:
     """
-    Show the form.
+    Show the form that retries a failed job with changes.
 
     Args:
         problem: why the form was refused. It is shown again with what was typed, except for secrets.
@@ -75,7 +75,7 @@ def retry_page(view: View, problem: str | None = None) -> Rendering:
 
 def retry_with_changes(view: View) -> Rendering | str:
     """
-    Handle the form. Returns a note, or the form again if it is refused.
+    Retry a failed job as its form says. Returns a message, or the form again if it is refused.
     """
     id = view.path["id"]
     if (job := view.queue.lookup(id)) is None or job.state != "failed":
@@ -100,7 +100,7 @@ def has_fields(job: JobRecord, registry: Registry) -> bool:
 
 def _fields(job: JobRecord, registry: Registry) -> Iterator[Field]:
     """
-    The stored arguments, and the parameters that have none.
+    A form field for each stored argument, and for each parameter without one.
     """
     if job.arguments is None:
         return

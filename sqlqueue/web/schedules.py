@@ -11,7 +11,7 @@ __all__ = ["SCHEDULE_CHANGES", "schedules_page"]
 
 def schedules_page(view: View) -> Rendering:
     """
-    One page of the schedules that match the search.
+    One page of the schedules that match the request.
     """
     offset = view.integer("offset") or 0
     search = view.parameters.get("q", "")

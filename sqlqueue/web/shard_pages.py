@@ -51,7 +51,7 @@ def _ask(
     view: View, ask: Callable[[View], dict[str, Any]], time_limit: float
 ) -> tuple[dict[str, dict[str, Any]], dict[str, str]]:
     """
-    Query every shard. Returns the answers, each with its `left_out` list, and the errors, both by shard.
+    Query every shard. Returns results and errors by shard. A result's `left_out` lists what timed out.
     """
 
     def run(name: str) -> dict[str, Any]:

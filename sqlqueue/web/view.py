@@ -94,7 +94,7 @@ class View:
 
     def attempt(self, what: str, compute: Callable[[], T], *, cached: bool = False) -> T | None:
         """
-        The answer, or None if it takes too long. Then the page says that `what` is left out.
+        Call `compute`. If it times out, return None, and the page says that `what` is left out.
         """
         filters = [self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient")]
         key = (what, self.parts.database.shard, *filters)
@@ -106,7 +106,7 @@ class View:
 
     def read_cached(self, what: str, operation: Callable[[sa.Connection, Tables], T]) -> T | None:
         """
-        A cached `attempt` to `read`.
+        Run a query through the cache. None if it times out.
         """
         return self.attempt(what, partial(self.read, operation), cached=True)
 
@@ -121,7 +121,7 @@ class View:
 
     def filter(self, **fixed: Any) -> JobFilter:
         """
-        Which jobs the parameters select.
+        The job filter that the request's parameters describe.
         """
         given = self.parameters
         same = ("state", "queue", "name", "name_part", "error", "error_class", "fair_by")

@@ -1,8 +1,8 @@
 """
 `celery worker` on sqlqueue.
 
-Celery's own worker object reads the flags, sets up logging, sends the signals, runs the bootsteps and handles the
-signals of the process. Only its pool and its consumer are replaced.
+Celery's own worker object reads the flags, sets up logging, sends Celery's signals, runs the bootsteps and handles OS
+signals. Only its pool and its consumer are replaced.
 
     pool.py        forks the template at the point where Celery would fork its children
     consumer.py    runs our worker until Celery or that worker wants to end

@@ -1,5 +1,5 @@
 """
-What Celery's worker gets as its consumer: the component whose `start` returns only when the worker ends.
+Replaces Celery's consumer: the component of its worker whose `start` blocks until shutdown.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Consumer:
 
     def prepare(self) -> None:
         """
-        Load the jobs and fork the template. Celery's signals have set up all that children inherit.
+        Load the jobs and fork the template, after Celery's init signals have set up what children inherit.
         """
         queue = self._library.bridge.queue
         self._library.set_command(self._setup, self)
@@ -207,6 +207,6 @@ class Consumer:
 
 def _end_with_worker(**signal: object) -> None:
     """
-    End the process of `-B` when its worker is killed. It would go on sending beside that of the next worker.
+    Make the beat process of `celery worker -B` die with its worker. It would go on sending beside the next one.
     """
     platforms.set_pdeathsig("SIGKILL")

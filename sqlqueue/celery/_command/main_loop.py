@@ -33,7 +33,7 @@ class MainLoop:
     """
     Makes the calls that belong in Celery's thread: `worker_ready`, and the tasks of the pool `solo`.
 
-    Celery's signal handlers only set flags in `celery.worker.state`. A further thread passes those on to our worker.
+    Celery's signal handlers only set shutdown flags in `celery.worker.state`. A thread passes those on to our worker.
     """
 
     def __init__(self, hosted: HostedWorker, closed: threading.Event, *, pool: str) -> None:
@@ -44,7 +44,7 @@ class MainLoop:
 
     def run(self) -> None:
         """
-        Serve calls until the worker, which has been started, has ended.
+        Make the calls that other threads queue, until our running worker ends.
         """
         self._pass_on_flags()
         start_thread("sqlqueue-celery", self._watch_flags)
@@ -118,7 +118,7 @@ def _is_set(flag: object) -> bool:
 
 def apply_timer_entry(apply: Callable[[object], None], entry: object) -> None:
     """
-    Let a timer's function end the worker by raising. Celery's event loop would call it in the main thread.
+    Run a callback of Celery's timer. An exit that it raises stops the worker, as it would in Celery's main thread.
     """
     try:
         apply(entry)

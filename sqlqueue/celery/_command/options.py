@@ -1,5 +1,5 @@
 """
-From the flags and settings that Celery's worker object has resolved to the options of our worker.
+Translates the flags and settings of `celery worker` into our worker's options.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def _queues(controller: Any, queue: Queue) -> list[str]:
 
 def _moved_queues(controller: Any, moved: frozenset[str]) -> list[str]:
     """
-    The queues of `-Q`. A signal or `worker_direct` may have added some that are on the broker.
+    The queues of `-Q` that are in the database. A Celery signal or `worker_direct` may have added others.
     """
     selected = controller.app.amqp.queues.consume_from
     names = [name for name in selected if name in moved]

@@ -1,5 +1,5 @@
 """
-What Celery's worker gets as its pool. It runs nothing: the slots and children of our worker do.
+Replaces Celery's pool. It runs nothing: our worker's threads and child processes do.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ __all__ = ["pool_like"]
 
 def pool_like(chosen: Any, prepare: Callable[[], None]) -> type:
     """
-    A pool class with the traits of the chosen one, which calls `prepare` when Celery starts it.
+    A stub of the Celery pool class `chosen` that calls `prepare` when started.
     """
 
     class TaskPool(BasePool):  # type: ignore[misc]  # Celery has no types

@@ -1,5 +1,5 @@
 """
-How a child of `celery worker` that is not forked finds the application: as the command has.
+Lets a spawned child process of `celery worker` import the application from `-A`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["queue_factory"]
 
 def queue_factory(app: Celery) -> Callable[[], Queue] | None:
     """
-    Returns None without `-A`, as under `app.worker_main()`. Then the queue has to be a global variable.
+    A function that loads the Queue in a child. None without `-A`, as in `app.worker_main()`: it must then be a global.
     """
     context = click.get_current_context(silent=True)
     path = None if context is None else context.find_root().params.get("app")

@@ -42,7 +42,7 @@ def open_broker(library: CeleryLibrary, url: str) -> Iterator[Broker]:
 
 def _warn_of_other_broker(app: Celery, connection: kombu.Connection) -> None:
     """
-    It is no error, because the same broker may have another address from here.
+    Warn if the URL is not `broker_url`. It is no error: one broker may have several addresses.
     """
     own = app.conf.broker_write_url
     if own and not str(own).startswith(BROKER_SCHEME) and not is_own_broker(app, connection):
@@ -60,7 +60,7 @@ def _connect(library: CeleryLibrary, connection: kombu.Connection) -> Broker:
 
 def _connection(app: Celery, url: str) -> kombu.Connection:
     """
-    A real connection with the application's settings. `app.connection` may lead to the database.
+    A broker connection with the application's settings. `app.connection` may lead to the database.
     """
     conf = app.conf
     options = {

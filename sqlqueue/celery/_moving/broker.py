@@ -26,7 +26,7 @@ MAX_ARRIVALS = 1000
 
 class BrokerFailed(BrokerError, OperationalError):  # type: ignore[misc]  # Kombu has no types
     """
-    Also Kombu's error, which callers of `take_over` catch.
+    A `BrokerError` that callers of `take_over` can catch as Kombu's.
     """
 
 
@@ -44,7 +44,7 @@ def as_broker_error(connection: kombu.Connection) -> Iterator[None]:
 
 class Broker:
     """
-    `OtherBroker` in `_tasks/moving.py` documents the public methods.
+    Implements `OtherBroker` (`_tasks/moving.py`) for any Kombu transport.
     """
 
     def __init__(self, library: CeleryLibrary, connection: kombu.Connection) -> None:
@@ -126,10 +126,10 @@ class Broker:
         remove: Callable[[], object],
     ) -> bool:
         """
-        Commit a message's jobs and remove it, or report why not. Returns whether the message is gone.
+        Commit a message's jobs and remove it from the broker, or report why not. Returns whether it is gone.
 
         Args:
-            claim: keeps workers from the message, if reading it has not. It is false if one of them was faster.
+            claim: reserves the message, if reading it has not. Returns false if a Celery worker was faster.
         """
         try:
             jobs = self._converter.to_jobs(message, queues)

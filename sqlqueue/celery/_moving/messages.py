@@ -61,7 +61,7 @@ class Converter:
 
     def to_message(self, task: WaitingTask) -> dict[str, Any]:
         """
-        The arguments of Kombu's `publish`, without a route.
+        A task as arguments for Kombu's `publish`, except the routing.
         """
         try:
             message = self._stored_message(task) if task.stored.message else self._new_message(task)
@@ -94,7 +94,7 @@ class Converter:
 
     def _priority(self, task: WaitingTask, sent: int | None) -> int | None:
         """
-        The number that the task was sent with, unless a route or an operator has given its job another priority.
+        The priority for the broker: the one that was sent, unless a route or an operator has changed the job's.
         """
         if clamped(sent or 0) == abs(task.priority):
             return sent
@@ -103,7 +103,7 @@ class Converter:
 
 def _task_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Drop what describes an earlier delivery. RabbitMQ discards a message whose `x-death` shows a delay queue twice.
+    Drop the headers of an earlier broker delivery. RabbitMQ discards a message whose `x-death` has a delay queue twice.
     """
     return {
         name: value

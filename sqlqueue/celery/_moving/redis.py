@@ -71,7 +71,7 @@ class Redis(Broker):
 
     def _take_list(self, move: TakeOver, key: str, queue: str) -> int:
         """
-        Returns how many messages stay. They are at the right end, where the oldest are.
+        Move a Redis list's messages. Returns how many stay, at its right end, where the oldest are.
         """
         staying = 0
         for _ in range(self._client.llen(key)):
@@ -122,7 +122,7 @@ class Redis(Broker):
 
     def _report_other_lists(self, move: TakeOver, known: set[bytes]) -> None:
         """
-        They are not moved, because they may belong to another application.
+        Report other Redis lists with tasks. They are not moved, as they may be another application's.
         """
         pattern = re.sub(r"[*?\[\]\\]", r"\\\g<0>", self._prefix) + "*"
         try:

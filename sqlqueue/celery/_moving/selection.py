@@ -1,5 +1,5 @@
 """
-Which of the broker's queues a take-over is about.
+Selects the broker's queues for `take-over`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class TakeOver(NamedTuple):
 
     def wants(self, source: str, destinations: Sequence[str]) -> bool:
         """
-        Whether to move a message from a place that all queues share. Reports it if it counts as left.
+        Whether to move a message from a shared place, such as a delay queue. If not, it may be reported as left.
         """
         chosen = [name for name in destinations if name in self.queues]
         if not chosen:
@@ -74,7 +74,7 @@ def declaration_of(app: Celery, name: str) -> kombu.Queue:
 
 def _configured(app: Celery) -> Iterator[str]:
     """
-    The queues of the application, as far as they do not depend on a send.
+    The queues that the application's settings and tasks name. A send may choose others.
     """
     yield from list(app.amqp.queues)
     routes = [entry.get("options") for entry in app.conf.beat_schedule.values()]

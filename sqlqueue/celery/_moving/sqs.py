@@ -1,5 +1,5 @@
 """
-Amazon SQS. Kombu creates each queue that it is asked about, so this asks SQS itself.
+Moves tasks from Amazon SQS. Queues are looked up directly, because Kombu would create them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class SQS(Broker):
 
     def _url(self, queue: str) -> str | None:
         """
-        Find a queue as Kombu does, so that the application's permissions are enough.
+        Find a queue's URL as Kombu does, so that the application's permissions suffice.
         """
         name = self._channel.canonical_queue_name(queue)
         if predefined := self._channel.predefined_queues:
@@ -49,7 +49,7 @@ class SQS(Broker):
 
     def _put_back(self, message: kombu.Message, queue: str) -> None:
         """
-        Kombu's `requeue` would go by the message's routing key, and create that queue.
+        Make a message visible again. Kombu's `requeue` would create a queue for its routing key.
         """
         self._channel.qos.ack(message.delivery_tag)  # only in Kombu, which would otherwise requeue it at the end
         client = self._channel.sqs(queue=self._channel.canonical_queue_name(queue))

@@ -1,5 +1,5 @@
 """
-Moves messages from and to Dramatiq's own brokers. Their clients are imported only when they are needed.
+Moves messages from and to Dramatiq's own brokers. Their clients are imported lazily.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ def open_broker(application: Application, url: str) -> AbstractContextManager[Ot
 
 def _is_complete(url: str) -> bool:
     """
-    Check a broker's URL. The clients would default to localhost, or take a part of an unescaped password for the host
-    and show it.
+    Whether a broker's URL has an address and no stray `@`. redis-py and Pika would default to localhost, or show part
+    of an unescaped password as the host.
     """
     try:
         parts = urlsplit(url)
@@ -74,7 +74,7 @@ def take_over(application: Application, old: Broker, idle: float) -> int:
 
 def _consume(application: Application, old: Broker, queue: str, report: Report, idle: float) -> None:
     """
-    Move a queue through the interface that all brokers have.
+    Move a queue to the database with Dramatiq's generic consumer.
     """
     old.declare_queue(queue)
     for source in (queue, dq_name(queue)):

@@ -50,7 +50,7 @@ class Application:
 
     def prepare_job(self, body: bytes, report: Report) -> Callable[[], None]:
         """
-        Check a message of the broker, and return the call that commits it. Both may raise `Unmovable`.
+        Check a broker's message, and return a call that commits it as a job. Both may raise `Unmovable`.
         """
         try:
             message = dramatiq.Message.decode(body)
@@ -86,8 +86,8 @@ class Application:
         """
         The message that a broker would hold for a task, and its body.
 
-        It keeps its own queue if a route has put the job on another one. Dramatiq's workers do not know routes, and
-        the name is part of the key of the result.
+        It keeps its original queue, even if `queue.route` moved the job: Dramatiq's workers know no routes, and the
+        queue's name is part of the result's key.
         """
         if task.deadline is not None and not any(isinstance(layer, AgeLimit) for layer in self._broker.middleware):
             raise Unmovable("tasks with a deadline, which needs Dramatiq's middleware AgeLimit", RUN_HERE)

@@ -1,5 +1,5 @@
 """
-Dramatiq's messages on RabbitMQ.
+Moves Dramatiq's messages from and to RabbitMQ.
 
 No queue is declared here. A URL does not tell its `max_priority`, and a wrong one would lock the workers out.
 """
@@ -78,7 +78,7 @@ def _reaching() -> Iterator[None]:
 
 class RabbitMQ:
     """
-    `OtherBroker` documents the methods.
+    Implements `OtherBroker` for RabbitMQ.
     """
 
     def __init__(self, application: Application, broker: Any) -> None:
@@ -166,7 +166,7 @@ class RabbitMQ:
 
     def _take(self, source: str, count: int, report: Report) -> int:
         """
-        Returns how many messages it has reported as left.
+        Move one queue's messages to the database. Returns how many it reported as left.
         """
         try:
             return self._fetch(source, count, report)
@@ -191,7 +191,7 @@ class RabbitMQ:
 
     def _consume(self, source: str, count: int, report: Report) -> int:
         """
-        Hold one message at a time, because a failed move counts as a delivery of all that it holds.
+        Move one message at a time: if the move fails, RabbitMQ counts each unacked one as delivered.
         """
         self.close()  # while it waits for messages, Pika raises the errors of the connection's earlier channels again
         self._connect()
@@ -227,7 +227,7 @@ class RabbitMQ:
 
     def _renew(self, channel: Any, source: str, message: Delivery, report: Report) -> bool:
         """
-        Replace a message by a copy. A quorum queue drops it at its delivery limit, which repeated moves would reach.
+        Republish an unmoved message to reset its delivery count, or repeated moves would make a quorum queue drop it.
         """
         for name in ("x-delivery-count", "CC"):  # RabbitMQ would send a further copy to each queue in CC
             (message.properties.headers or {}).pop(name, None)

@@ -1,7 +1,7 @@
 """
-Dramatiq's messages on Redis. Its `brokers/redis/dispatch.lua` documents the keys.
+Moves messages from and to Redis. Dramatiq's `brokers/redis/dispatch.lua` documents the keys.
 
-Its consumer would not do: it cannot look without taking, and it cannot reach what a killed worker has held.
+Dramatiq's consumer is not used: it can neither peek nor reach a killed worker's messages.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def _reaching() -> Iterator[None]:
 
 def _default_namespace(client: Any) -> str:
     """
-    In the wrong namespace, a move would find nothing, or publish where no worker looks.
+    Return "dramatiq", or raise if only other namespaces are in use: a move would find nothing, or publish unseen.
     """
     with _reaching():
         used = _names(client, "", f":{HEARTBEATS}")
@@ -89,7 +89,7 @@ def _names(client: Any, prefix: str, suffix: str) -> set[str]:
 
 class Redis:
     """
-    `OtherBroker` documents the methods.
+    Implements `OtherBroker` for Redis.
     """
 
     def __init__(self, application: Application, broker: Any) -> None:
@@ -161,7 +161,7 @@ class Redis:
 
     def _move(self, source: str, id: bytes, holder: str, store: Callable[[], None]) -> bool:
         """
-        Returns False if a worker was faster.
+        Move one message to the database. False if a Dramatiq worker took it first.
         """
         ours = self._acks(WORKER, source)
         if not self._claim([holder, ours, self._key(HEARTBEATS)], [id, WORKER, current_millis()]):
