@@ -60,7 +60,7 @@ class BatchInfo:
 
 def get_batch(connection: sa.Connection, tables: Tables, id: int) -> BatchInfo | None:
     """
-    One batch, or None.
+    The batch with this id, or None.
     """
     found = list_batches(connection, tables, tables.batches.c.id == id, limit=1) if 0 < id < 2**63 else []
     return found[0] if found else None

@@ -1,5 +1,5 @@
 """
-The cutoff of a bulk action, which is read as it starts. Jobs that are pushed or fail later are left alone.
+The last id or time that a bulk action covers, read as it starts. Jobs that are pushed or fail later are left alone.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def failure_cutoff(database: QueueDatabase) -> datetime:
     """
     The instant after the newest failure. Ids would not do, because an old job can fail at any time.
 
-    It is not the present time, which on SQLite a job may share that has just failed.
+    Nor would the current time: on SQLite a job that has just failed may have the same timestamp.
     """
     failed_at = database.tables.failed.c.failed_at
     query = sa.select(failed_at).where(failed_at <= now()).order_by(failed_at.desc()).limit(1)

@@ -40,7 +40,7 @@ class Cache:
 
     def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T | None, float]:
         """
-        Return the value and its age in seconds. The value is None after a timeout, which is cached too.
+        Return a cached or newly computed value, and its age in seconds. A timeout gives None, and is cached too.
         """
         with self._guard:
             entry = self._entries.pop(key, _Entry())

@@ -82,7 +82,7 @@ class Reports:
 
     def record(self, id: int) -> JobRecord | None:
         """
-        A job in any table as a list shows it. It does not import the application's jobs.
+        A job in any table, without the details that `lookup` adds. It imports no job modules.
         """
         row = self._row(id)
         return None if row is None else self._record(row)
@@ -93,7 +93,7 @@ class Reports:
 
     def stored_result(self, id: int) -> tuple[JSON, str | None]:
         """
-        A job's result as JSON for display, and why it was not kept.
+        A job's result as JSON for display, and the reason if it was not kept.
         """
         if (row := self._row(id)) is None:
             return None, None
@@ -147,7 +147,7 @@ class Reports:
 
     def job_stats(self, since: datetime | None, queue: str | None) -> list[JobStats]:
         """
-        Runs by job name, the slowest first.
+        Statistics of runs by job name, the slowest first.
         """
         wanted = JobFilter(since=since, queue=queue)
         start = (wanted.since or self._database.now() - timedelta(hours=1)).astimezone(UTC)
@@ -161,7 +161,7 @@ class Reports:
 
     def pending(self, queue: str | None = None) -> int:
         """
-        How many jobs could be claimed now: due, and not held under a running lease.
+        How many jobs could be claimed now: due, and without a valid lease.
         """
         return self._count(in_state(self._database.tables, "pending"), *self._in_queue(queue))
 
@@ -174,7 +174,7 @@ class Reports:
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """
-        Wait until no job is left, held and delayed ones included: True then, False after `timeout` seconds.
+        Wait until no job is left, even a running or delayed one. Returns False after `timeout`.
         """
         any_job = sa.select(self._database.tables.jobs.c.id).where(*self._in_queue(queue)).limit(1)
         pauses = poll_intervals(seconds(timeout, "timeout"))

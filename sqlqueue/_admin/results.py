@@ -38,7 +38,7 @@ RESULTS_PER_READ = 100
 
 class Results:
     """
-    Reads results and restores them from the return annotations.
+    Reads job results, and decodes them by the handlers' return annotations.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry) -> None:
@@ -128,7 +128,7 @@ class Results:
         """
         Return the ids of a batch's nested batches, and the number of its own results.
 
-        It raises if any are missing, because a sum over the rest would be silently wrong.
+        It raises if a result is missing, because a sum over the rest would be silently wrong.
         """
         tables = self._tables
         finished = tables.finished.c
@@ -170,8 +170,8 @@ class Results:
 
     def _read(self, operation: Callable[[sa.Connection], T]) -> T:
         """
-        Read where the current job runs: under `drain(session)` only the test's transaction sees the members of a
-        callback's batch.
+        Run a query, through the current job's host if there is one: under `drain(session)` only the test's transaction
+        sees the members of a callback's batch.
         """
         run = current_run()
         store = None if run is None else run.host.store

@@ -1,5 +1,5 @@
 """
-Follows a transaction with pushes: sends events and wakeups after its commit, or warns if it ends without one.
+Tracks transactions that have pushed jobs: sends events and wakeups after the commit, or warns if there is none.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class OpenTransaction:
 
     def add(self, name: str, after_commit: Action | None = None, warning: str = UNCOMMITTED_PUSH) -> None:
         """
-        Note a push, or a signal.
+        Record a push or signal in this transaction.
         """
         if not self.pushes:
             self._first_name = name
@@ -83,7 +83,7 @@ class OpenTransaction:
 
     def committed(self) -> None:
         """
-        Run the wakeups and the callbacks of the pushes.
+        Wake local workers, and call each push's after-commit callback.
         """
         for action in (*self.wakeups, *self.pushes):
             with suppress(Exception):  # it would look as if the commit had failed
@@ -127,7 +127,7 @@ _own: dict[object, OpenTransaction] = {}
 @contextmanager
 def following(connection: sa.Connection) -> Iterator[OpenTransaction]:
     """
-    Collect what has to follow the pushes on a Connection whose commit is ours. Call `committed` after it.
+    Track the pushes on a Connection that sqlqueue commits. After the commit, call `committed` on the yielded object.
     """
     _own[connection] = OpenTransaction(connection=None, tables=None, wakes=False)
     try:
@@ -148,8 +148,8 @@ def follow_transaction(
     session: object, connection: sa.Connection | None = None, tables: Tables | None = None, wakes: bool = False
 ) -> OpenTransaction | None:
     """
-    Follow the transaction that a Session is in. Returns None for a Connection of the application's: its event comes
-    before the COMMIT, which is too early.
+    Track a Session's transaction, to act after its commit. Returns None for an application's Connection, whose commit
+    event fires before the COMMIT.
     """
     root = session.get_transaction() if isinstance(session, Session) else None
     if root is None:
@@ -263,7 +263,7 @@ class LocalWakeups:
 
     def add_to(self, opened: OpenTransaction, queues: Iterable[str]) -> None:
         """
-        Wake the workers of these queues after the commit.
+        Wake this process's workers of `queues` when `opened` commits.
         """
         for watched, wake in self.subscribers[:]:  # a copy, as a worker may stop meanwhile
             if not watched or not watched.isdisjoint(queues):

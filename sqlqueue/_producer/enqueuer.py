@@ -77,7 +77,7 @@ class Enqueuer:
 
     def send(self, job: BoundJob, send_now: Callable[[], object]) -> None:
         """
-        Let the send of a task join the transaction of `joining`. If there is none, call `send_now`.
+        Push a task in the transaction of the open `queue.joining` block. Without one, call `send_now`.
         """
         block = current_block(self)
         if block is None or self._is_faked() or not block.is_joinable:
@@ -109,7 +109,7 @@ class Enqueuer:
 
     def _session(self, method: str) -> tuple[Any, Callable[[], object]]:
         """
-        Returns the session, and what to call after the push.
+        The session for an enqueue, and a function to call after it that tracks the transaction.
         """
         sessions = _run_sessions()
         block = current_block(self)
@@ -188,7 +188,7 @@ class Enqueuer:
 
     def _plan_now(self, work: Pushable) -> tuple[Callable[[], Pushed], sa.Engine | None]:
         """
-        Returns the call that pushes and commits, and the application's engine if it has to use that.
+        A function that does the push of `enqueue_now`, and the application's engine if that is what it uses.
         """
         sessions = _run_sessions()
         database = self._database
@@ -210,7 +210,7 @@ class Enqueuer:
 
     def _choose_shard(self, work: Workflow, running: str | None) -> tuple[QueueDatabase, Workflow]:
         """
-        Choose the shard that the work names, or else the shard of the running job.
+        Choose the shard that `work` names, or else that of the running job.
         """
         names = shards_in(work) or {running} & self._database.shards.keys()
         if len(names) != 1:
@@ -220,7 +220,7 @@ class Enqueuer:
 
     def _holds_write_lock(self, sessions: RunSessions | None, database: QueueDatabase) -> bool:
         """
-        Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
+        Whether the caller is known to hold SQLite's write lock. If it does so undetected, a write times out.
         """
         with suppress(NotTransactional, sa.exc.SQLAlchemyError):
             handler = None if sessions is None or sessions.is_beside_step else sessions.handler
@@ -235,9 +235,9 @@ class Enqueuer:
 
     def _push_and_commit(self, work: Pushable, database: QueueDatabase) -> Pushed:
         """
-        Push and commit in the queue's own pool.
+        Push and commit on a connection from the queue's own pool.
 
-        Requests that each hold a connection and wait for a second one would exhaust the application's.
+        Requests that each hold a connection and wait for a second one would exhaust the application's pool.
         """
         locks_rows = database_of(database.engine.dialect).locks_rows
         tries = 2 if locks_rows else 1  # a lost connection is replaced once

@@ -51,7 +51,7 @@ class Block:
     @property
     def is_joinable(self) -> bool:
         """
-        Whether its transaction still takes writes, or has not begun.
+        Whether the block's transaction still accepts writes, or has not begun.
         """
         if self.has_transaction_ended:
             return False
@@ -64,7 +64,7 @@ class Block:
     @contextmanager
     def sending(self) -> Iterator[None]:
         """
-        Note whether the send in this block begins the transaction, which the application does not expect of it.
+        Wrap the push of a task, and record if it begins the transaction, which the application does not expect.
         """
         if self.sync.in_transaction():
             yield
@@ -92,7 +92,7 @@ class Block:
 
 def current_block(owner: object) -> Block | None:
     """
-    The innermost open block of this queue, unless a job's run has begun inside it.
+    A queue's innermost open `joining` block, unless a job's run has begun inside it.
     """
     for block in reversed(_blocks.get()):
         if block.owner is owner and block.is_open and block.run is current_run():
@@ -139,9 +139,9 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
 
 def _watch_idle(block: Block, cleanup: ExitStack) -> None:
     """
-    Notice the end of a transaction that has not begun. A later send would begin another, which nobody commits.
+    Detect the end of a session's transaction before it has begun. A later task would begin one that nobody commits.
 
-    Also let the application call `begin()` after a send.
+    Also let the application call `begin()` after it has sent a task.
     """
     if not block.sync.in_transaction():
         cleanup.enter_context(calling_before_end(block.sync, block.end_transaction))

@@ -1,5 +1,5 @@
 """
-Sends that have joined an AsyncSession. Their caller cannot await, so they are kept in memory until its commit.
+Tasks sent inside `queue.joining` on an AsyncSession. The sender cannot await, so they stay in memory until the commit.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class _Send:
 
 class _PendingSends:
     """
-    The unwritten sends of one outermost transaction.
+    The tasks sent in one outermost transaction and not yet written.
     """
 
     def __init__(self, root: SessionTransaction) -> None:
@@ -47,7 +47,7 @@ class _PendingSends:
 
     def write(self, session: Session) -> None:
         """
-        Push the pending sends, except inside a savepoint, whose rollback would also drop the earlier ones.
+        Push the buffered tasks, except inside a savepoint, whose rollback would also drop those sent before it.
         """
         while self.sends and not session.in_nested_transaction():  # other asyncio tasks may add some meanwhile
             self.sends[0].job.push(session)  # if it raises it stays, so that no later commit succeeds without it
@@ -64,9 +64,9 @@ _pending: WeakKeyDictionary[SessionTransaction, _PendingSends] = WeakKeyDictiona
 
 def watch_commit(session: Session) -> None:
     """
-    Add the listeners to this session only.
+    Add the listeners that write buffered tasks at the commit, to this session only.
 
-    Other sessions pay nothing, and other threads may be calling the listeners of the class.
+    Other sessions pay nothing, and other threads may be calling class-level listeners.
     """
     if _before_commit not in session.dispatch.before_commit:
         event.listen(session, "before_commit", _before_commit)

@@ -29,7 +29,7 @@ def check_plain(name: str, arguments: Iterable[str], given: PushOptions, registr
     Refuse a job if a single INSERT could not keep the promise of one of its options.
 
     Raises:
-        OptionError: it names the option.
+        OptionError: with the option's name.
     """
     options = registry.push_options(name, given)
     may_be_secret = registry.is_sensitive(name) or not registry.knows(name)

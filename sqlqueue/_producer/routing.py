@@ -57,7 +57,7 @@ class Interceptor(Protocol):
 
     def recipient(self, session: object, /) -> Recipient | None:
         """
-        Return the recipient of this session's pushes, or None if they go to the database.
+        Return what takes this session's pushes in place of the database, or None.
         """
 
     def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool: ...
@@ -65,7 +65,7 @@ class Interceptor(Protocol):
 
 class Router:
     """
-    Finds the shard, the connection or the test's recipient for a caller's session. Each shard has a copy.
+    Finds the shard, and the connection or test double, for a caller's session. Each shard has a copy.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
@@ -90,7 +90,7 @@ class Router:
 
     def routed(self, session: object, method: str, named: Iterable[str | None] = ()) -> Self:
         """
-        The router of the shard that a call is for, or else this one.
+        The router of the shard that `session` or `named` selects, or else `self`.
         """
         if not self._shards:
             return self
@@ -127,7 +127,7 @@ class Router:
 
     def recipient(self, session: object) -> Recipient | None:
         """
-        Return the test's recipient of this session's pushes, or None if they go to the database.
+        Return the test double that takes this session's pushes in place of the database, or None.
         """
         return self.interceptors[-1].recipient(session) if self.interceptors else None
 
@@ -154,9 +154,9 @@ class Router:
 @contextmanager
 def writing_arguments(connection: sa.Connection) -> Iterator[None]:
     """
-    Write on the caller's connection in this block.
+    Wrap a write of job arguments on the caller's connection.
 
-    An error of the database is raised as it is, but SQLAlchemy does not print the arguments of the job in its text.
+    A database error is re-raised with its parameters hidden.
     """
     try:
         with database_of(connection.dialect).writing(connection):

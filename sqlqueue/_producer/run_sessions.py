@@ -50,7 +50,7 @@ class _Transaction:
     @property
     def has_pushes(self) -> bool:
         """
-        Whether any push is left. The rollback of a savepoint may have undone them all.
+        Whether the transaction still has a push. A savepoint's rollback may have undone all.
         """
         return self.opened is None or bool(self.opened.pushes)
 
@@ -71,7 +71,7 @@ class _Transaction:
 
 class RunSessions:
     """
-    Knows the session of a transactional handler, and follows the transactions of other enqueues to the end of the run.
+    Holds a transactional handler's session, and tracks the other transactions in which its run enqueues.
     """
 
     def __init__(self, test_connection: sa.Connection | None = None) -> None:
@@ -121,21 +121,21 @@ class RunSessions:
     @property
     def is_beside_step(self) -> bool:
         """
-        Whether the session in `handler` belongs to a step that the calling code is not part of.
+        Whether the transactional session belongs to a step that the caller is not in.
         """
         return self.step is not None and self.step is not current_step.get()
 
     @property
     def needs_await(self) -> bool:
         """
-        Whether `close` has to be called through `greenlet_spawn`.
+        Whether an open transaction is async, so that `close` needs `greenlet_spawn`.
         """
         connections = (followed.connection for followed in self._transactions if followed.is_open)
         return any(connection is not None and connection.dialect.is_async for connection in connections)
 
     def close(self) -> None:
         """
-        Roll back what is still open. Call it after the last middleware.
+        Roll back the tracked transactions that are still open. Call it after the last middleware.
         """
         for followed in self._transactions:
             needs_commit = followed.is_open or followed.outlasts_handler
@@ -147,7 +147,7 @@ class RunSessions:
 
     def checked_ending(self, error: BaseException | None) -> BaseException | None:
         """
-        Close, and return the error of the run: its own, or ours if it would otherwise end and lose jobs.
+        Close, and return `error`, or `NotTransactional` if the job would end with its enqueues uncommitted.
         """
         self.close()
         has_lost_jobs = self._has_lost_jobs
@@ -169,7 +169,7 @@ class RunSessions:
 
 def sessions_of(run: HandlerRun) -> RunSessions:
     """
-    Return the sessions of a run. They are created on first use, as most runs never need them.
+    Return a run's `RunSessions`. It is created on first use, as most runs need none.
     """
     sessions = run.sessions
     if not isinstance(sessions, RunSessions):

@@ -38,7 +38,7 @@ _with_writes: WeakSet[SessionTransaction] = WeakSet()
 
 def scoped_among(*sources: object) -> Sequence[Scope]:
     """
-    Return those of a queue's sources of sessions that are scoped sessions. Calling any other might create a session.
+    Pick the scoped sessions among a queue's session sources. Calling any other might create a session.
     """
     scopes = {source: None for source in sources if isinstance(source, scoped_session)}
     if scopes:
@@ -48,7 +48,7 @@ def scoped_among(*sources: object) -> Sequence[Scope]:
 
 def watch_writes(scopes: Sequence[Scope]) -> None:
     """
-    For the rest of the run, note in which transactions of these sessions it writes.
+    Record which transactions of these sessions write during the rest of the run.
     """
     _watched.set(scopes)
 

@@ -30,7 +30,7 @@ WORDS = {"month": MONTHS, "weekday": DAYS}
 
 def split_timezone(text: str) -> tuple[str, str | None]:
     """
-    The expression, and the zone of its `CRON_TZ=` or `TZ=` prefix.
+    Split a cron string into the expression and the zone of its `CRON_TZ=` or `TZ=` prefix.
     """
     text = tidy(text)
     prefix = re.fullmatch(r"(?i)(?:CRON_)?TZ ?= ?(\S+) (.*)", text)
@@ -90,7 +90,7 @@ def _abbreviate(given: str, words: Sequence[str]) -> str:
 
 def surprises(expression: str) -> Iterator[str]:
     """
-    Reasons why a valid expression may not mean what its author thinks.
+    Reasons why a valid cron expression may not mean what its author thinks.
     """
     fields = _split(expression)
     if len(fields) == 6 and fields[0].isdigit() and fields[1] != "*" and fields[5] == "*" and "?" not in fields:

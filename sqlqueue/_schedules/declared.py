@@ -1,5 +1,5 @@
 """
-The schedules in this process's code.
+Declared schedules: those in this process's code.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class DeclaredSchedules:
 
     def note_worker(self) -> None:
         """
-        A worker was started in this process. It picks up what is declared later, too.
+        Record that this process has a worker, which also picks up schedules declared later.
         """
         self._has_worker.set()
 
@@ -111,9 +111,9 @@ class DeclaredSchedules:
 
     def _is_late(self) -> bool:
         """
-        Guess whether the caller is code that a starting worker does not run.
+        Guess whether a schedule is being declared by code that workers do not run at start-up.
 
-        Application factories declare in functions, too.
+        A call inside a function proves nothing: it may be an application factory.
         """
         frames = traceback.walk_stack(inspect.currentframe())
         if any(frame.f_code.co_filename.startswith("<frozen importlib") for frame, _ in frames):

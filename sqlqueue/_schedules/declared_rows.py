@@ -1,5 +1,5 @@
 """
-The rows of declared schedules. Workers of release 0.2 share them, and fire under the same lock.
+The rows of schedules declared in code. Workers of release 0.2 share them, and lock them alike to push.
 
 Fields that have no column in table version 1 are kept as JSON "notes" in the controls table, so all versions use the
 same code.
@@ -60,7 +60,7 @@ def lock_row(connection: sa.Connection, table: sa.Table, name: str, *, wait: boo
 
 def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInfo]:
     """
-    All declared schedules that a worker has recorded.
+    All schedules that workers have recorded from their code.
     """
     moment = read_clock(connection)
     found = []
@@ -86,10 +86,10 @@ def declare(
     resumes: bool,
 ) -> Sequence[Skip]:
     """
-    Insert a new schedule, or replace the stored rule with this one. Returns the old rule's skipped times.
+    Insert a schedule's row, or replace its rule (cron or interval). Returns the old rule's skipped due times.
 
     Args:
-        resumes: this worker has run it before another rule took over.
+        resumes: this worker ran the schedule before another's rule replaced its own.
     """
     table = tables.schedules
     name = schedule.name
@@ -127,7 +127,7 @@ def fire_declared(
     moment: datetime,
 ) -> Firing:
     """
-    Push the due runs and advance the locked row in one transaction, so that it happens once however many workers try.
+    Push a schedule's due jobs and advance its locked row in one transaction, so that only one worker does it.
     """
     notes, _ = _read_notes(connection, tables, schedule.name)
     last = LastRun(None if row is None else row.last_job_id, bool(notes.get("is_batch")))
@@ -155,7 +155,7 @@ def set_seen(
     connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime, *, wait: bool
 ) -> None:
     """
-    Record when a running worker last declared these rules. Without `wait`, locked rows are skipped.
+    Record when a running worker last had these schedules in its code. Without `wait`, locked rows are skipped.
     """
     table = tables.schedules
     schedules = [schedule for schedule in schedules if wait or lock_row(connection, table, schedule.name)]
@@ -169,7 +169,7 @@ def set_seen(
 
 def forget_declared(connection: sa.Connection, tables: Tables, name: str) -> None:
     """
-    Delete a locked row with its notes.
+    Delete a schedule's locked row, and its notes in the controls table.
     """
     connection.execute(sa.delete(tables.schedules).where(tables.schedules.c.name == name))
     remove_control(connection, tables, _key(SCHEDULE_NOTES, name))
@@ -177,7 +177,7 @@ def forget_declared(connection: sa.Connection, tables: Tables, name: str) -> Non
 
 def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
     """
-    Delete schedules that no worker has declared for a month, and the announcements of stopped applications.
+    Delete schedules that no worker has declared for a month, and stopped applications' lists of scheduled jobs.
     """
     schedules = tables.schedules.c
     controls = tables.controls.c
@@ -225,7 +225,7 @@ def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, 
 
 def write_notes(connection: sa.Connection, tables: Tables, name: str, moment: datetime, **changes: object) -> None:
     """
-    Change the notes of a locked schedule. None removes one.
+    Update a locked schedule's extra fields, which are JSON in the controls table. None removes a field.
     """
     notes = _read_notes(connection, tables, name)[0] | changes
     kept = {key: value for key, value in notes.items() if value is not None}
@@ -241,7 +241,7 @@ def shift_of_declared(connection: sa.Connection, tables: Tables, name: str) -> t
 
 def shift_declared(connection: sa.Connection, tables: Tables, by: timedelta) -> None:
     """
-    Move the rules and the notes back, after `Clock` has moved the rows.
+    Shift declared schedules' future due times and last skip back, after a test's `Clock` has moved their rows.
     """
     for name, seen_at in connection.execute(sa.select(tables.schedules.c.name, tables.schedules.c.seen_at)).all():
         notes, noted_at = _read_notes(connection, tables, name)

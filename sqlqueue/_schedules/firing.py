@@ -1,5 +1,5 @@
 """
-Pushes the runs of schedules whose rows the caller has locked. The same for declared and stored schedules.
+Pushes the jobs of declared or stored schedules whose rows the caller has locked.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ KEY_TAKEN = "an earlier job held the unique key"
 
 class LastRun(NamedTuple):
     """
-    What a schedule has pushed last.
+    The job or batch that a schedule pushed last.
     """
 
     id: int | None
@@ -43,7 +43,7 @@ class LastRun(NamedTuple):
 @dataclass(slots=True)
 class Firing:
     """
-    A schedule that is due. `fire` fills in the result.
+    A due schedule. `fire` records in it what was pushed or skipped.
     """
 
     name: str
@@ -52,7 +52,7 @@ class Firing:
     plan: Plan
     last: LastRun
     shift: timedelta
-    """See `Rule.shifted`. Handlers see due times without it, so that each fits the rule and none repeats."""
+    """A test clock's offset. Handlers see unshifted due times, so that each fits the rule and none repeats."""
     has_pushed: bool = False
     skips: tuple[Skip, ...] = ()
     obstacle: int | None = None
@@ -69,7 +69,7 @@ class Firing:
 
 def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Sequence[Firing]) -> None:
     """
-    Push the planned times of at most 500 schedules.
+    Push the jobs for the planned due times of at most 500 schedules.
     """
     stamp = cache(datetime.isoformat)
     for firing in firings:
@@ -160,7 +160,7 @@ def _push_jobs(
 
 def log_skips(name: str, skips: Iterable[Skip]) -> None:
     """
-    Write a line for each range of skipped times.
+    Log each range of a schedule's skipped due times.
     """
     for first, last, reason in skips:
         times = first.isoformat() if first == last else f"{first.isoformat()} to {last.isoformat()}"

@@ -19,16 +19,16 @@ class Outlook(NamedTuple):
     clock_offset: float
     """Seconds by which the database's clock is ahead of the worker's."""
     first_due: datetime | None
-    """Among the stored schedules, and those that this worker declares."""
+    """The earliest due time of stored schedules and those that this worker declares."""
     recorded: int
-    """How many of the declared ones have a row."""
+    """How many declared schedules have a row."""
     confirmed_at: datetime | None
-    """The oldest confirmation of such a row."""
+    """The oldest `seen_at` of those rows."""
 
     @classmethod
     def of(cls, row: Mapping[Any, Any], clock_offset: float) -> Outlook:
         """
-        Convert a row that has the `outlook_columns`.
+        Build it from a row with the `outlook_columns`.
         """
         due_times = (row.get("first_stored"), row.get("first_declared"))
         first_due = min((due for due in due_times if due is not None), default=None)
@@ -37,7 +37,7 @@ class Outlook(NamedTuple):
 
 def outlook_columns(tables: Tables, declared: Sequence[str], *, has_stored: bool) -> list[sa.Label[Any]]:
     """
-    Subqueries for the parts of an `Outlook`.
+    Subqueries that tell a worker whether any schedule is due or needs its row updated.
 
     Args:
         declared: the names of the schedules in the worker's code.

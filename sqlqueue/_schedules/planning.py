@@ -34,7 +34,7 @@ class Skip(NamedTuple):
 
 class Plan(NamedTuple):
     """
-    Each due time before `next_at` is in `times` or in one of `skips`.
+    Which of a schedule's due times before `next_at` are pushed (`times`), and which are skipped.
     """
 
     times: tuple[datetime, ...]
@@ -68,7 +68,7 @@ def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paus
 
 def is_waiting(retry_at: datetime | None, moment: datetime) -> bool:
     """
-    Whether a lock has recently blocked the schedule. If so it catches up, however long the lock was held.
+    Whether a lock has recently blocked a schedule. If so, it pushes its missed job however late that is.
     """
     return retry_at is not None and moment - retry_at <= MAX_LATENESS
 
@@ -77,15 +77,14 @@ def hand_over(
     old_rule: str, shift: timedelta, due: datetime, first: datetime, moment: datetime
 ) -> tuple[datetime, tuple[Skip, ...]]:
     """
-    The next due time after a change of rule, and what is skipped.
+    A schedule's next due time after its rule (cron or interval) has changed, and the times skipped.
 
     The latest time that is due by the old rule is still to be pushed.
 
     Args:
-        shift: the old rule's shift. The new rule starts without one.
+        shift: how far a test's `Clock` has moved the old rule. The new one starts unmoved.
         due: the next time by the old rule.
-        first: the next time by the new one. After a rollback it may have passed, and then takes the place of the old
-            rule's.
+        first: the next time by the new one. After a deploy's rollback it may have passed, and then replaces `due`.
     """
     if due > moment:
         return first, ()

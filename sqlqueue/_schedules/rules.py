@@ -56,15 +56,14 @@ class Rule:
 
     def shifted(self, shift: timedelta) -> Rule:
         """
-        The rule of a row that a test's `Clock` has moved back: all its due times come that much earlier, not only the
-        next one.
+        This rule with all due times `shift` earlier, for a schedule whose row a test's `Clock` has moved back.
         """
         return Rule(self.text, self.words, lambda moment: self.next_after(moment + shift) - shift) if shift else self
 
 
 def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzinfo = UTC) -> Rule:
     """
-    Read an expression as a user has written it, and warn if it looks like a mistake.
+    Parse a user's cron expression, and warn if it looks like a mistake.
 
     Args:
         default: the time zone if neither the expression nor `timezone` names one.
@@ -106,7 +105,7 @@ def _check_length(name: str, text: str) -> None:
 
 def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
     """
-    Due at the multiples of an interval, so that it does not matter when a worker has started.
+    A rule that is due at the multiples of an interval, regardless of when a worker started.
 
     Raises:
         OptionError: the interval is not between a second and a year.
@@ -141,7 +140,7 @@ def read_rule(text: str) -> Rule:
 
 def in_words(text: str) -> str:
     """
-    Explain a stored rule. Empty if it cannot be read.
+    A stored cron expression or interval in English. Empty if it cannot be read.
     """
     try:
         return read_rule(text).words
@@ -203,7 +202,7 @@ def _interval(every: object) -> Rule:
 
 def shown_rule(text: str) -> str:
     """
-    A stored rule for display. A long interval is stored with an exponent, and workers compare that text.
+    A stored rule without the exponent of a long interval, for display. The stored text must stay: workers compare it.
     """
     found = re.fullmatch(r"every (\d(?:\.\d+)?e\+\d+) s", str(text))  # a damaged row can hold anything
     return text if found is None else f"every {float(found[1]):.0f} s"

@@ -41,7 +41,7 @@ HANDOVER_TIME = timedelta(seconds=5)
 
 class Scheduler:
     """
-    Fires the schedules of this process's code, and the stored ones.
+    Pushes the due jobs of schedules in this process's code or stored at run time.
 
     During a deploy old and new code run side by side. If they disagree about a rule, the most recently started worker
     wins, for as long as any worker declares its rule. Only workers whose rule matches the database's push.
@@ -74,11 +74,11 @@ class Scheduler:
 
     def try_to_run(self, stop: threading.Event, outlook: Outlook | None = None) -> float:
         """
-        `run`, with errors logged: the claimer reports an outage. Returns the seconds until the next full second of the
-        database's clock, which is when schedules fall due.
+        Push the due jobs of schedules, and only log errors: the claimer reports outages. Returns the seconds until the
+        next full second of the database's clock, when schedules fall due.
 
         Args:
-            outlook: a recent one. If it shows that there is nothing to do, no statement is sent.
+            outlook: a recent summary of the schedules. If it shows no work, no SQL is sent.
         """
         try:
             if outlook is None or self._has_work(outlook):
@@ -125,7 +125,7 @@ class Scheduler:
 
     def run_stored_once(self) -> None:
         """
-        In place of `run`, for `drain()`: push each stored schedule that is due once, however late it is.
+        For `drain()`: push each due stored schedule once, however late it is.
         """
         present, first_due = self._database.query(clock_and_first_due)
         while first_due is not None and first_due <= present and self._fire_stored(present) == MAX_IDS_PER_STATEMENT:
@@ -133,7 +133,7 @@ class Scheduler:
 
     def withdraw(self, moment: datetime | None = None) -> None:
         """
-        Let this worker's rules expire in a few seconds. Workers of release 0.2 understand that, too.
+        Let the schedules that this worker declares expire in a few seconds, in a way that release 0.2 understands too.
         """
         if schedules := list(self._declared.by_name.values()):
             seen_at = (moment or self._database.now()) - LIVE + HANDOVER_TIME
@@ -141,8 +141,7 @@ class Scheduler:
 
     def late_schedules(self) -> set[str]:
         """
-        The names of the schedules that this worker should have fired by now, and that have had no error. They are
-        probably locked, or their push is.
+        The names of overdue schedules that have no error. A lock probably blocks their row or their push.
         """
 
         def find(connection: sa.Connection) -> set[str]:
@@ -228,7 +227,7 @@ class Scheduler:
 
     def _fire_stored(self, moment: datetime, only: Sequence[str] | None = None) -> int:
         """
-        Fire a group of stored schedules, and return how many were handled.
+        Push the jobs of a group of due stored schedules, and return how many were handled.
 
         A failing group is bisected to find the cause.
         """
@@ -261,8 +260,7 @@ class Scheduler:
 
     def _push(self, operation: Callable[[sa.Connection], T]) -> T:
         """
-        Write without waiting for locks: one thread fires all schedules, and the application may hold a unique key for
-        any time.
+        Write without waiting for locks: one thread serves all schedules, and a unique key may stay locked for long.
 
         Raises:
             LockTimeout: another transaction holds a lock that the push needs.

@@ -71,7 +71,7 @@ def encode(schedule: Schedule) -> dict[str, Any]:
 
     Raises:
         OptionError: a job has a fixed time.
-        ArgumentError: it is too large.
+        ArgumentError: the schedule is too large.
     """
     # What `pack` leaves out: the unique options, and whether each push needs a new message id.
     unique: list[list[Any] | None] = []
@@ -137,7 +137,7 @@ def shift_of_stored(payload: object) -> timedelta:
 
 def shift_stored(connection: sa.Connection, tables: Tables, by: timedelta) -> None:
     """
-    Move the rules back, after `Clock` has moved the rows.
+    Shift stored schedules' future due times back, after a test's `Clock` has moved their rows.
     """
     if not has_v2(connection, tables):
         return
@@ -183,7 +183,7 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
 
 def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     """
-    Delete a schedule. Returns False if there is none, as on version 1.
+    Delete a schedule. Returns False if there is none, as on table version 1.
     """
     if not has_v2(connection, tables):
         return False
@@ -206,7 +206,7 @@ def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
 
 def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Query], Query]) -> list[ScheduleInfo]:
     """
-    The stored schedules that a query finds. Empty on table version 1.
+    The stored schedules that `narrow` selects. Empty on table version 1.
     """
     if not has_v2(connection, tables):
         return []
@@ -237,7 +237,7 @@ def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
 
 def clock_and_first_due(connection: sa.Connection, tables: Tables) -> tuple[datetime, datetime | None]:
     """
-    The database's time and the earliest due time. This costs an idle worker one index seek for any number of schedules.
+    The database's time, and the earliest due time of any stored schedule. It costs an idle worker one index seek.
     """
     if not has_v2(connection, tables):
         return read_clock(connection), None
@@ -263,7 +263,7 @@ def due_names(
 
 def late_names(connection: sa.Connection, tables: Tables, moment: datetime, by: timedelta) -> Sequence[str]:
     """
-    The names of a group of schedules without an error that are so late, also if a lock has just postponed them.
+    One page of names of schedules without an error that are more than `by` late, even if a lock has postponed them.
     """
     if not has_v2(connection, tables):
         return []
@@ -282,11 +282,11 @@ def fire_due(
     only: Sequence[str] | None,
 ) -> tuple[list[Firing], dict[str, str]]:
     """
-    Fire a group of due schedules that nobody has locked. Returns them, and the errors of those that cannot be read.
+    Push the jobs of a group of due, unlocked schedules. Returns those schedules, and the errors of unreadable ones.
 
     Args:
         started: when this worker started. None pushes each schedule once, however late it is.
-        only: their names, if not all that are due.
+        only: restricts it to these names.
     """
 
     @cache
@@ -324,7 +324,7 @@ def fire_due(
 
 def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: sa.Row[Any]) -> Firing:
     """
-    Push a locked schedule now. Its next time stays.
+    Push a locked schedule's job now. Its next due time stays.
     """
     moment = read_clock(connection)
     work = _decode(row.payload, row.unique_options, pusher)
@@ -371,7 +371,7 @@ def _is_waiting(row: sa.Row[Any], moment: datetime) -> bool:
 
 def _advance(connection: sa.Connection, tables: Tables, firings: Sequence[Firing], moment: datetime) -> None:
     """
-    Advance the fired rows, with one UPDATE per outcome: PyMySQL would send an executemany row by row.
+    Store schedules' next due times, with one UPDATE for equal values: PyMySQL would send an executemany row by row.
     """
     table = tables.stored_schedules
     groups = defaultdict(list)

@@ -33,7 +33,7 @@ class Schedule:
     catch_up: bool = False
     overlap: bool = True
     shard: str | None = None
-    """Without it a declared schedule fires on the shard that its jobs name, or on each."""
+    """If None, a declared schedule pushes on the shard that its jobs name, or on each."""
 
 
 def make_schedule(
@@ -48,7 +48,7 @@ def make_schedule(
     overlap: bool,
 ) -> Schedule:
     """
-    Check the arguments of `queue.schedule` and `queue.schedules.set`.
+    Build a schedule from the arguments of `queue.schedule` and `queue.schedules.set`.
     """
     if len(what) != (2 if every is None else 1):
         raise TypeError(f"{method}() takes a name, a cron expression and a job; or a name, a job and every=")
@@ -66,7 +66,7 @@ def make_schedule(
 
 def describe_work(work: Workflow) -> str:
     """
-    The names and queues of its jobs, without arguments.
+    The names and queues of a workflow's jobs, without arguments.
     """
     return ", ".join(sorted({f"{job.name} on {job.options.queue}" for job in jobs_in(work)}))[:MAX_DESCRIPTION_LENGTH]
 

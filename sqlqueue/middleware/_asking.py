@@ -37,7 +37,7 @@ class _Question(NamedTuple):
 @dataclass(slots=True, eq=False)
 class _Ticket:
     """
-    A thread that wants a permit.
+    One thread's request for a permit.
     """
 
     question: _Question
@@ -58,9 +58,9 @@ class _Refusal(NamedTuple):
 
 class PermitDesk:
     """
-    One thread at a time asks, for all that want the same permits.
+    Combines requests for permits: one thread at a time queries for all that want the same ones.
 
-    Each job of a new backlog is refused once. For a moment, a refusal also answers the jobs behind the refused one.
+    Each job of a new backlog is refused once. A refusal is cached briefly for jobs behind the refused one.
     """
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ class PermitDesk:
 
     def ask(self, store: Store, host: Host, throttles: frozenset[Throttle], job: Delivery) -> Answer | None:
         """
-        Returns None if the thread that asked for this one has failed. That has logged it.
+        Request a job's permits. Returns None if another thread's query for them failed, which that thread logs.
         """
         ticket = _Ticket(_Question(store, host.worker, throttles), job)
         refusal = self._refusal

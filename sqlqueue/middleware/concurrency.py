@@ -48,7 +48,7 @@ class ConcurrencyLimit(SharedState):
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
         """
-        Take a slot, unless the claim has taken it already, which is the usual case. The settlement frees it.
+        Take a slot of the limit, unless the claim has done so, as it usually has. The settlement frees it.
         """
         delivery = job.delivery
         # `KeyKind.matches` would cost each job a call.

@@ -93,7 +93,7 @@ class ThrottlesExceptions(Throttling):
 
     def _write(self, context: JobContext, store: Store, operation: Callable[[Any, Any], object]) -> None:
         """
-        Note how the handler has ended. An error here does not change the outcome of the job.
+        Update the circuit breaker after a run. An error here does not change the job's outcome.
         """
         try:
             if store.write(operation):

@@ -63,7 +63,7 @@ class Throttling(SharedState):
     A rate limit or a circuit breaker.
 
     Args:
-        settings: its key is only the kind.
+        settings: a template, whose `key` holds only the `KeyKind`.
     """
 
     def __init__(self, settings: Throttle, key: AnyKey | None) -> None:
@@ -75,7 +75,7 @@ class Throttling(SharedState):
 
     def declared_for(self, name: str) -> list[Throttle]:
         """
-        What `throttle_of` may return for the jobs of this name. A key that a function returns is left out.
+        The throttles that jobs of this name may use. If a function computes the key, only the key's kind is set.
         """
         key = self._key
         if callable(key):

@@ -79,7 +79,7 @@ class RateLimited(Throttling):
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
         """
-        Yields the seconds until the job may start.
+        Request a permit, and yield the seconds until the job may start.
 
         Raises:
             Release: no permit comes soon.
@@ -112,9 +112,9 @@ class RateLimited(Throttling):
         self, context: JobContext, inner: Sequence[object], passed: Mapping[object, Throttle]
     ) -> dict[object, Throttle]:
         """
-        By middleware, this rate limit and those that directly follow it.
+        Map this rate limit, and those directly after it in the middleware, to their throttles.
 
-        If each were asked by itself, the permit of the first would be lost whenever the second refuses the job.
+        They are requested together, or the first's permit would be lost whenever the second refuses.
         """
         adjacent = takewhile(lambda layer: type(layer) is RateLimited, inner)  # a subclass may do anything
         limiters = [self, *(layer for layer in adjacent if isinstance(layer, RateLimited))]
@@ -130,7 +130,7 @@ class RateLimited(Throttling):
 
 class RateOfEachWorker(RateLimited):
     """
-    A rate limit of which each worker has the whole rate, for the jobs of one name. Its child processes share it.
+    A rate limit for one job name that applies to each worker separately. A worker's child processes share it.
     """
 
     def throttle_of(self, context: JobContext) -> Throttle:
@@ -141,7 +141,7 @@ class RateOfEachWorker(RateLimited):
 
 def _with_own_key(throttle: Throttle) -> Throttle:
     """
-    For a job's second rate limit with the same key. In one row, each would wait for the permit of the other.
+    Give a job's second rate limit of one key its own row. In a shared row, each would wait for the other's permit.
     """
     _, owner, text = split_key(throttle.key)
     name = f"{owner}/{text}" if owner else text

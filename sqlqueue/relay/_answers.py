@@ -22,10 +22,9 @@ URL_CREDENTIALS = re.compile(r"(?<=://)\S*@")
 
 def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Message, Outcome], list[Message]]:
     """
-    Returns the failures, and the messages to send again.
+    Split a chunk's messages by the broker's answers into failures, and messages to send again.
 
-    Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also
-    arrives last.
+    After a message that must be resent, later ones of its key are too, even if confirmed, so the newest arrives last.
     """
     failures = {}
     waiting = []
@@ -50,7 +49,7 @@ def time_limited(waiting: Mapping[Message, HeldJob], receipts: Receipts, *, upti
     These do not delay other messages.
 
     Args:
-        uptime: seconds since the last outage.
+        uptime: seconds since the broker's last outage.
     """
     outcomes: dict[Message, Outcome] = {}
     heads: dict[str | None, Message] = {}

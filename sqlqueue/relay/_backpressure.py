@@ -20,9 +20,9 @@ MAX_WAIT = 1.0  # seconds for which a chunk may occupy a slot without sending
 
 class Backpressure:
     """
-    Admits `connections` chunks at once.
+    Lets a relay send at most `connections` chunks at once.
 
-    After a failure it admits none for a pause, and then one, until the broker answers again.
+    In an outage it allows none during a backoff, and then one at a time until the broker answers.
     """
 
     def __init__(self, name: str, connections: int, backoff: Callable[[int], float]) -> None:
@@ -95,7 +95,7 @@ class Backpressure:
 
     def failed(self, reason: str, *, began: float, is_down: bool, made_progress: bool, share: float) -> float:
         """
-        Note that a send has left messages behind. Returns the seconds until they are due again.
+        Back off after a send in which the broker did not take all messages. Returns the seconds until those are due.
 
         Args:
             share: their fraction of a full chunk. While the broker is up it scales the pause, so that a few messages

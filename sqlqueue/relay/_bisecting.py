@@ -27,7 +27,7 @@ def send_bisecting(
     messages: Sequence[Message], receipts: Receipts, attempt: Attempt, *, max_size: int = sys.maxsize
 ) -> None:
     """
-    Send the messages, and refuse only those that the broker refuses alone.
+    Send messages, and mark as refused only those that the broker refuses when sent alone.
 
     After a refusal it continues with one message, and doubles the number after each success. That takes few sends if
     bad messages are rare, and about one send per message if they are common.

@@ -57,7 +57,7 @@ def one_per_key(messages: Sequence[Message], receipts: Receipts) -> Iterator[lis
     """
     Split messages into rounds with at most one of each key, so that none can overtake another.
 
-    Once a message has to wait, the later ones of its key are left out.
+    Once a message is neither confirmed nor refused, the later ones of its key are left out.
     """
     rounds: defaultdict[int, list[Message]] = defaultdict(list)
     seen: Counter[str | None] = Counter()

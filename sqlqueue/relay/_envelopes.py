@@ -56,7 +56,7 @@ TOMBSTONE: Final = _Tombstone()
 @dataclass(slots=True)
 class Envelope:
     """
-    The item of a relay's job. The message's headers are the job's.
+    A message as stored in its job's payload. It uses the job's headers.
     """
 
     id: str
@@ -120,7 +120,7 @@ def _check_string(value: object, name: str, max_bytes: int) -> str:
 
 def _encode(value: Any, levels: int) -> Any:
     """
-    A body has no annotation, so each value is written by its own type.
+    Convert a message's body to JSON values by their runtime types, as it has no annotation.
     """
     if value is None or isinstance(value, str | int | float):
         return any_json(value, levels)

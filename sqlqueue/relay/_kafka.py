@@ -42,7 +42,7 @@ REFUSALS = {
 }
 """The broker reports these for a whole record batch."""
 PROVEN_SECONDS = 60
-"""For how long after a confirm its topic counts as proven to accept messages."""
+"""How long after a confirmed message its topic is assumed to accept more."""
 REQUEST_OVERHEAD = 1000
 RECORD_OVERHEAD = 200
 """Bytes for a record's framing and our own headers, at most."""
@@ -181,7 +181,7 @@ class _Publisher:
         self, messages: Sequence[Message], receipts: Receipts, on_missing: Callable[[str, Any], None]
     ) -> dict[Message, str]:
         """
-        Send the messages that can be in flight together.
+        Send as many messages at once as cannot overtake each other within a key.
 
         Returns those whose record batch was refused, perhaps because of another message.
         """
@@ -222,7 +222,7 @@ class _Publisher:
 
     def _enqueue(self, message: Message, on_delivery: object) -> Any:
         """
-        Returns the error if the client does not take the message.
+        Hand a message to librdkafka. Returns the error if it is rejected.
         """
         headers = {**message.headers, "id": message.id, "content-type": message.content_type}
         if message.pushed_at is not None:
@@ -251,11 +251,11 @@ class _Publisher:
 
 def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: set[str]) -> list[Message]:
     """
-    The first message of each key, and those behind it that are sure to fit into the first record batch of their
-    partition.
+    Choose the messages to send at once: the first of each key, and later ones that are sure to fit into their
+    partition's first record batch.
 
-    A key goes on to another topic only after one that has confirmed a message. Otherwise the other topic could get a
-    copy at every retry.
+    A key's messages may change topic only after a topic in `proven`, which has confirmed a message. Otherwise the
+    second topic could get a duplicate at every retry.
     """
     found = []
     held: set[str | None] = set()
@@ -281,7 +281,7 @@ def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: s
 
 def _retract_early_confirms(messages: Sequence[Message], receipts: Receipts) -> None:
     """
-    Withdraw the confirms of messages that follow a postponed message with the same key.
+    Treat messages as unconfirmed if they follow a postponed one with the same key.
 
     A key has no order across topics, so a message that another topic has stored is no reason to fail an earlier one.
     Both are sent again.

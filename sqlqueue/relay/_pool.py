@@ -22,7 +22,7 @@ class Blocked(TimeoutError):
 
 class PublisherPool:
     """
-    Lends each publisher to one thread at a time.
+    Lends each broker connection to one thread at a time.
     """
 
     def __init__(self, destination: Destination) -> None:

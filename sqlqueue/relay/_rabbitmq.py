@@ -111,7 +111,7 @@ def _tls_options(host: str, ssl: Mapping[str, Any]) -> dict[str, Any]:
 @dataclass(slots=True)
 class _Route:
     """
-    What the connections of one destination share.
+    The settings and state that all connections of one `RabbitMQ` share.
     """
 
     exchange: str
@@ -213,7 +213,7 @@ class _Publisher:
         self, chunk: Sequence[Message], receipts: Receipts, crashes: dict[Message, str], messages: Sequence[Message]
     ) -> dict[Message, str]:
         """
-        Publish messages once, as the `Attempt` of `send_bisecting`.
+        Publish messages once. Returns those that were refused together, with the reason.
 
         Args:
             crashes: collects the messages that closed the connection alone. That is their own fault if their topic
@@ -266,7 +266,7 @@ class _Publisher:
 
     def _write(self, messages: Sequence[Message], receipts: Receipts) -> list[Message]:
         """
-        Write the messages, and return those that were not too large.
+        Write messages to the socket, and return those that were not too large.
 
         They go through a buffer, because every system call is followed by a wait for the GIL.
         """

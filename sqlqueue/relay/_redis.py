@@ -96,7 +96,7 @@ class _Publisher:
 
     def _attempt(self, receipts: Receipts, messages: Sequence[Message], redirects: int = 3) -> dict[Message, str]:
         """
-        The `Attempt` of `send_bisecting`. Redis names the entries that it rejects, so the result is always empty.
+        Send messages once, and record the answers. The result is always empty: Redis names each rejected entry.
         """
         part = _first_stream(messages) if self._is_cluster else messages
         rejected, answers = self._append(part)
@@ -126,7 +126,7 @@ class _Publisher:
 
     def _append(self, messages: Sequence[Message]) -> tuple[dict[Message, Exception], list[Any]]:
         """
-        Returns the errors that kept the transaction from running, or else the answer for each message.
+        XADD messages in one MULTI/EXEC. Returns the errors that aborted it, or else each message's reply.
         """
         connection = self._connection_to(self._moved.get(messages[0].topic, self._url))
         connection.send_command("MULTI")
@@ -170,7 +170,7 @@ def _fields(message: Message) -> list[str | bytes]:
 
 def _first_stream(messages: Sequence[Message]) -> list[Message]:
     """
-    The messages for the first stream, because a cluster allows only one stream in a transaction.
+    The messages for the first message's stream, because a cluster allows one stream per transaction.
 
     A message is left out if an earlier one with its key goes to another stream.
     """

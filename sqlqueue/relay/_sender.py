@@ -24,7 +24,7 @@ STEP_BACK = 0.01  # seconds by which a message falls behind the others of its ch
 
 class Sender:
     """
-    The worker's side of a relay.
+    Publishes a relay's chunks in a worker.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class Sender:
 
     def _publish(self, messages: Sequence[Message], receipts: Receipts) -> str | None:
         """
-        Returns the error if the broker is unavailable.
+        Send messages, and record the answers. Returns the error's text if the broker is unavailable.
         """
         for message in messages:
             if message.is_tombstone and not self.supports_tombstones:  # its producer has another destination
@@ -122,8 +122,8 @@ def _released(
     """
     The outcomes of the messages that have to be sent again.
 
-    An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another
-    one is the next probe. If a probe has got through and the rest has not, the next sends are smaller.
+    An exception counts as an outage, but one message may cause it every time. So the first is delayed more, and another
+    is sent alone to probe the broker. If a probe has succeeded and the rest has not, the next sends are smaller.
     """
     first = next(iter(left))
     outcomes = {}

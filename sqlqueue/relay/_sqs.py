@@ -122,9 +122,9 @@ def _are_queue_urls(urls: object) -> bool:
 @contextmanager
 def _without_credentials() -> Iterator[None]:
     """
-    Reports errors by class.
+    Re-raise boto3's errors as `ConnectionError`, with their class but not their text.
 
-    Their messages quote headers, files and the output of programs, and only boto3 knows which parts are secret.
+    The text may quote headers, files and programs' output, and only boto3 knows which parts are secret.
     """
     try:
         yield
@@ -141,7 +141,7 @@ def _without_credentials() -> Iterator[None]:
 
 class _Unavailable(Exception):
     """
-    An error code that concerns every queue.
+    SQS has answered with an error that concerns all its queues.
     """
 
 

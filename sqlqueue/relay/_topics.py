@@ -31,7 +31,7 @@ class Topics:
 
     def restart_waits(self) -> None:
         """
-        Restart all waits at a new connection. A broker that has just come back may not know its topics yet.
+        Restart the timers of missing topics at a new connection: a restarted broker may not know its topics yet.
         """
         self._missing = dict.fromkeys(self._missing, (-math.inf, -math.inf))
 
@@ -49,7 +49,7 @@ class Topics:
 
     def missing(self, message: Message, reason: str, receipts: Receipts) -> None:
         """
-        Postpone a message whose topic is missing, or refuse it once the wait is over.
+        Postpone a message whose topic is missing, or refuse it once `topic_wait` has passed.
 
         The wait is also timed per topic. Otherwise the messages of one key would each wait in full, one after another.
         """

@@ -125,7 +125,7 @@ def _move_back(connection: sa.Connection, tables: Tables, registry: Registry, se
 
 def _add_to_offsets(connection: sa.Connection, table: sa.Table, registry: Registry, by: timedelta) -> None:
     """
-    Tell the jobs that may wait how much time has passed. The date of a future wait is not in the tables yet.
+    Add `by` to the clock offset header of jobs that may suspend, as the dates of their future waits are not stored yet.
     """
     names = connection.scalars(sa.select(table.c.name).distinct()).all()
     with_context = [name for name in names if registry.knows(name) and registry.find(name).signature.takes_context]

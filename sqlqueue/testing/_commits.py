@@ -41,9 +41,9 @@ class _Transaction:
 
 class Commits:
     """
-    Follows transactions until it is closed.
+    Calls callbacks when transactions commit or roll back, until it is closed.
 
-    A Session counts as committed when it says so, even on a connection that never commits.
+    A Session's commit event counts, even on a connection that never commits.
 
     Args:
         run: gets the callbacks of a transaction after its commit, and its Session.
@@ -65,7 +65,7 @@ class Commits:
 
     def session_of(self, session: object, connection: sa.Connection) -> Session | None:
         """
-        The Session whose commit counts, also for a push on `session.connection()`.
+        The Session that a push belongs to, even if it was given `session.connection()`.
         """
         began = self._sessions[connection]() if connection in self._sessions else None
         return sync_session(session) or (began.session if began is not None and began.is_active else None)
@@ -79,8 +79,7 @@ class Commits:
         rolled_back: Action | None = None,
     ) -> None:
         """
-        Call one of two functions when the current transaction ends, or the second one when its savepoint is rolled
-        back.
+        Register callbacks for the current transaction's end. A savepoint's rollback also calls `rolled_back`.
         """
         with self._guard:
             if connection not in self._open or self._open[connection].root is not connection.get_transaction():

@@ -84,7 +84,7 @@ def worker_dies(
 
 def dies_now(queue: Queue, at: Stage, delivery: Delivery) -> bool:
     """
-    Whether the worker of this delivery dies now. A worker dies once.
+    Whether a `worker_dies` block kills this delivery's worker now. Each block does so once.
     """
     for death in parts_of(queue).deaths:
         if death.applies_to(queue, at, delivery.name):

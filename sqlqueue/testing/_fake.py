@@ -301,7 +301,7 @@ def fake(queue: Queue) -> Iterator[Pushes]:
 
 def follow_unwritten(session: object, job: BoundJob) -> OpenTransaction | None:
     """
-    Treat a session as a real push would, so that a missing commit is noticed.
+    Begin and track a session's transaction as a real push would, to detect a missing commit.
     """
     if (own := sync_session(session)) is None:
         return None

@@ -136,7 +136,7 @@ class KitHost(WorkerHost):
 
 async def _in_task(work: Coroutine[Any, Any, None]) -> None:
     """
-    Run a job in its own task, so that its context variables and cancellations do not reach the test.
+    Run a job in its own asyncio task, so that its context variables and cancellations do not reach the test.
     """
     async with asyncio.TaskGroup() as group:
         group.create_task(work)

@@ -148,7 +148,7 @@ class _Inline:
 
     def _outer_connection(self, session: object, connection: sa.Connection) -> sa.Connection | None:
         """
-        The connection, if a session is or was bound to it. Its transaction may outlast the session's.
+        `connection` if a session is or was bound to it, else None. Its transaction may outlast the session's.
         """
         own = self._commits.session_of(session, connection)
         if own is not None:
@@ -159,7 +159,7 @@ class _Inline:
 
     def _uses_tables(self, session: object, connection: sa.Connection) -> bool:
         """
-        Whether jobs are written on this connection: it has the tables, and a drain would find them.
+        Whether jobs are written on this connection: it has the queue's tables, and a drain would find them.
         """
         outer = self._outer_connection(session, connection)
         if outer is None and not is_same_database(self._database.source, connection.engine):
@@ -176,7 +176,7 @@ class _Inline:
 
     def _run(self, steps: list[Callable[[], object]], session: Session | None) -> None:
         """
-        Run what a commit has asked for. If jobs are running already, their caller does it afterwards.
+        Call a commit's callbacks, which run its jobs. If jobs are running already, the outer call does so afterwards.
         """
         self._steps.extend(steps)
         while can_await() and not _is_inside.get() and self._running.locked():  # another task's commit

@@ -90,7 +90,7 @@ def _open_async(outer: sa.Connection, kind: SessionType, factory: Any, scope: Ex
 
 def _session_on(bind: Any, kind: SessionType, factory: Any) -> Any:
     """
-    A session from the queue's factory, or of the handler's class if the factory makes the other kind.
+    A session from the queue's factory, or of the handler's class `kind` if only one of the two is async.
     """
     options = {"bind": bind, "join_transaction_mode": "create_savepoint"}
     factory = getattr(factory, "session_factory", factory) or kind  # a scoped session has one inside

@@ -1,5 +1,5 @@
 """
-The services of a real worker, stepped in the test's thread.
+A real worker's components, driven synchronously in the test's thread.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class SteppedWorker:
     """
     Claims, runs and settles one job or chunk at a time.
 
-    It takes the place of the claimer's policy only, which depends on timing.
+    Of a real worker it replaces only the claimer's timing-dependent decisions.
     """
 
     def __init__(

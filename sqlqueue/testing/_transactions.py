@@ -84,7 +84,7 @@ def shards_on(queue: Queue, on: Target, method: str) -> list[Queue]:
     """
     The shards that an engine, session or connection reaches: all for None or a ShardedSession.
 
-    The queue itself if it has none.
+    A queue without shards is returned itself.
     """
     parts = parts_of(queue)
     if not parts.shards or on is None or is_sharded(sync_session(on)):
@@ -96,7 +96,7 @@ def shards_on(queue: Queue, on: Target, method: str) -> list[Queue]:
 @contextmanager
 def database_on(queue: Queue, on: Target, method: str) -> Iterator[TargetDatabase]:
     """
-    Choose where to work: on the engine, session or connection of a test, or in the queue's own database.
+    Yield a database that runs SQL on a test's engine, session or connection, or else on the queue's own.
 
     Raises:
         TypeError: not an engine, session or connection.

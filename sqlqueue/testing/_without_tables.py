@@ -35,7 +35,7 @@ __all__ = ["WithoutTables"]
 
 class WithoutTables:
     """
-    Takes pushes in place of the tables, and runs each job once.
+    Keeps pushed jobs in memory, and runs each once after its commit.
     """
 
     def __init__(self, queue: Queue, commits: Commits, record: Callable[[JobRun], object]) -> None:

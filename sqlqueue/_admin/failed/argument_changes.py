@@ -39,11 +39,11 @@ def changed_payload(
     registry: Registry, name: str, stored: str, values: Mapping[str, Any], unset: Collection[str], *, max_payload: int
 ) -> str:
     """
-    The payload to store, checked and encrypted as at a push.
+    A stored payload with `values` set and `unset` removed, checked and encrypted as at a push.
 
     Raises:
         ArgumentError: the arguments would not fit the job, or the stored ones cannot be read.
-        MissingKey: this process cannot decrypt the stored ones.
+        MissingKey: this process cannot decrypt the payload.
         UnknownJob: this process lacks the job's code.
     """
     job = registry.find(name)
@@ -91,7 +91,7 @@ def _change_message(
     job: Job[..., Any], payload: dict[str, Any], values: Mapping[str, Any], unset: Collection[str]
 ) -> str:
     """
-    Change the call in a message of Celery or Dramatiq. A native job may have taken over the task's name.
+    Change the arguments in a Celery or Dramatiq message. A native job may have taken over the task's name.
     """
     task = read_task(payload)
     may_shift = may_shift_arguments(job)

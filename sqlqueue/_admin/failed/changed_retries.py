@@ -33,7 +33,7 @@ __all__ = ["ChangedRetries", "RetryChanges"]
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryChanges:
     """
-    What is to differ from a plain retry. The constructor validates the types.
+    A failed job's new arguments, queue or starting step for a retry. Their types are validated.
     """
 
     arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
@@ -55,7 +55,7 @@ class RetryChanges:
 
     def describe(self) -> str:
         """
-        A phrase with the names of the arguments and of the step, but no value.
+        The changes as a phrase, which names arguments but not their values.
         """
         removed = [name for name in self.unset if name not in self.arguments]
         parts = [f"with a new value for {', '.join(map(shown_name, self.arguments))}"] if self.arguments else []
@@ -74,18 +74,18 @@ class RetryPlan(NamedTuple):
     """
 
     failed_at: datetime
-    """It differs if the job has run again."""
+    """When the job failed, to detect that it has run again."""
     has_steps: bool
     rewind: Rewind | None
     columns: Mapping[str, str | None]
     """The new payload and unique key, if arguments change."""
     warning: str | None
-    """That a step's stored error is going to be replayed."""
+    """Set if a step's stored error will be replayed."""
 
 
 class ChangedRetries:
     """
-    Checks such a retry, and makes it in one transaction. So a refusal changes nothing.
+    Retries a failed job with new arguments or from a step. It is one transaction, so a refusal changes nothing.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, max_payload: int) -> None:
@@ -107,10 +107,10 @@ class ChangedRetries:
         self, id: int, changes: RetryChanges, failed_at: datetime | None = None
     ) -> tuple[RetryPlan, RetryReport] | None:
         """
-        Change a job and retry it. Returns None and raises like `check`.
+        Change a failed job and retry it. Returns None if there is none. Raises like `check`.
 
         Args:
-            failed_at: when the job had failed as a person looked at it. If it has run since, the retry is refused.
+            failed_at: the failure time that the user saw. If the job has run since, the retry is refused.
         """
         self._import_jobs(changes)
         return self._database.write(partial(self._write, id, changes, failed_at))
@@ -163,7 +163,7 @@ class ChangedRetries:
 
     def _is_key_of_arguments(self, job: sa.Row[Any]) -> bool:
         """
-        Whether the job was pushed with `unique=True`. Its key may be spelled by code or a key that has changed since.
+        Whether the job was pushed with `unique=True`, even by older code or with an older encryption key.
         """
         if job.unique_key.startswith((KeyKind.KEYED_UNIQUE.prefix, arguments_prefix(job.name))):
             return True

@@ -94,7 +94,7 @@ def count_failed(connection: sa.Connection, tables: Tables, where: Conditions, *
 
 def group_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedGroup]:
     """
-    Count by job, reason and error, the most frequent first.
+    Count failed jobs by name, reason and error class, the most frequent first.
     """
     failed = tables.failed.c
     count = sa.func.count().label("count")
@@ -106,7 +106,7 @@ def group_failed(connection: sa.Connection, tables: Tables, where: Conditions, *
 
 def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, above: int) -> list[int]:
     """
-    The next ids above `above`, in id order, a group at a time.
+    One page of matching failed jobs' ids after `above`, ascending.
     """
     failed = tables.failed.c
     query = sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(MAX_IDS_PER_STATEMENT)
@@ -124,7 +124,7 @@ def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int
 
 def failed_among(connection: sa.Connection, tables: Tables, ids: Sequence[int], *, cutoff: datetime) -> list[int]:
     """
-    The ids among these whose jobs have failed before the cutoff, in ascending order.
+    Those of `ids` whose jobs failed before `cutoff`, in ascending order.
     """
     failed = tables.failed.c
     query = sa.select(failed.id, failed_since(tables, cutoff).label("is_new")).order_by(failed.id)

@@ -39,7 +39,7 @@ def find_stored_errors(connection: sa.Connection, tables: Tables, where: Conditi
 
 def describe_replay(found: dict[int, str], shard: str | None) -> str:
     """
-    One line about the result of `find_stored_errors`, with the first job as the example.
+    A warning that a retry replays stored errors of steps, with the first job as the example.
     """
     id = min(found)
     others = f" ({len(found):,} of these jobs have such an error)" if len(found) > 1 else ""

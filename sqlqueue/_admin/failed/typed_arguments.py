@@ -24,7 +24,7 @@ HOW_TO_WRITE = "write it as «sqlqueue jobs show --arguments» shows such a valu
 
 class TypedText(NamedTuple):
     """
-    A value as a person has typed it. `quote` is that of `parse_value`.
+    An argument's value as a person typed it. `quote` quotes an error's suggestions, as for a shell.
     """
 
     text: str
@@ -35,15 +35,15 @@ def read_argument(
     typed: TypedText, name: str, serializer: Serializer, old: JSON, old_types: JSON, *, is_secret: bool
 ) -> object:
     """
-    The Python value for a text. It is JSON, unless the parameter only takes it as a string, such as 9.90 for a Decimal.
+    Parse a typed argument as JSON, unless its parameter only accepts it as a string, such as 9.90 for a Decimal.
 
     Args:
         old: the stored value. Without an annotation, only that says that 10117 is a string.
         old_types: the type table of the stored value. Without an annotation, only that says that a string is a UUID.
 
     Raises:
-        ArgumentError: it does not fit.
-        OptionError: it is nearly JSON.
+        ArgumentError: the value does not fit.
+        OptionError: the text looks like malformed JSON.
     """
     is_quoted = typed.text.startswith('"')
     if unwrap(serializer.annotation) is str and not is_quoted:
@@ -67,7 +67,7 @@ def read_argument(
 
 def takes_anything(annotation: Any) -> bool:
     """
-    Whether an annotation says nothing about the type. A default of None turns a missing one into a union.
+    Whether an annotation says nothing about the type. With a default of None, a missing annotation is a union.
     """
     annotation = unwrap(annotation)
     if get_origin(annotation) in (Union, UnionType):

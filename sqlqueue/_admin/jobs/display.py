@@ -97,7 +97,7 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
 
 def describe_wait(step: StepInfo) -> str:
     """
-    What a job waits for and until when, without a subject.
+    A phrase for an open wait, such as "sleeps in «x» until …".
     """
     until = "without a timeout" if step.due_at is None else f"until {step.due_at:%Y-%m-%d %H:%M:%S} UTC"
     if step.kind == Kind.SLEEP:
@@ -150,7 +150,7 @@ def _unrecorded(first: int, last: int) -> Iterator[TimelineEntry]:
 
 def timestamp_of(job: JobRecord) -> datetime:
     """
-    The one time that lists show: when a job ended or started, or else when it is or was due.
+    The timestamp for job lists: when a job ended or started, or else its due time.
     """
     return job.finished_at or (job.available_at if job.state != "running" else job.started_at) or job.due_at
 
@@ -165,14 +165,14 @@ def can_run_now(job: JobRecord, *, skip_wait: bool = False) -> bool:
 
 def waits_for_ever(job: JobRecord) -> bool:
     """
-    Whether only a signal, a value or children can end its wait. Its row is due in a hundred years then.
+    Whether only a signal, a mailbox's value or children can end a job's wait. Its row is then due in a hundred years.
     """
     return bool(job.waits) and job.deadline is None and all(wait.due_at is None for wait in job.waits)
 
 
 def format_relative(job: JobRecord, now: datetime) -> str:
     """
-    Format `timestamp_of` relative to now: 5 min ago, in 2 h, started 40 s ago.
+    A job's end, start or due time relative to now: 5 min ago, in 2 h, started 40 s ago.
     """
     if waits_for_ever(job):
         return "no timeout"
@@ -198,14 +198,14 @@ def format_age(seconds: float) -> str:
 
 def run_seconds(job: JobRecord, now: datetime) -> float | None:
     """
-    How long its last attempt took, or has taken so far.
+    How long a job's last attempt took, or has taken so far.
     """
     return None if job.started_at is None else max(((job.finished_at or now) - job.started_at).total_seconds(), 0.0)
 
 
 def format_arguments(arguments: Mapping[str, JSON] | None) -> str:
     """
-    One short line, in the form that a search accepts: order_id=7 city="Oslo".
+    A job's arguments as one short line in search syntax: order_id=7 city="Oslo".
     """
     encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
     text = " ".join(f"{name}={encoder.encode(value)}" for name, value in (arguments or {}).items())

@@ -31,8 +31,8 @@ def largest_backlogs(
     connection: sa.Connection, tables: Tables, *, limit: int, queue: str | None = None
 ) -> list[dict[str, Any]]:
     """
-    The keys with the most pending and blocked jobs: `fair_by`, `queue`, a count for each state, `oldest_due` and
-    `oldest_due_seconds`.
+    The fair keys with the most pending and blocked jobs, as dicts of `fair_by`, `queue`, a count for each state,
+    `oldest_due` and `oldest_due_seconds`.
     """
     if not has_v3(connection, tables):
         return []

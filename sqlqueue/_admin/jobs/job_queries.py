@@ -88,7 +88,7 @@ class JobInfo:
 
 def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:
     """
-    Describe a queued job with the three states that `Queue.get` and `Queue.find` have always had.
+    Describe a queued job for `Queue.get` and `Queue.find`, whose states are waiting, running and abandoned.
     """
     state = "waiting"
     if Reservation.of(row).lease_end is not None:
@@ -99,7 +99,7 @@ def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:
 
 def by_state(stats: QueueStats) -> dict[str, int]:
     """
-    The counts under the names of the states, each job counted once.
+    A queue's job counts by state, each job counted once.
     """
     delayed = max(stats.delayed - stats.retrying - stats.blocked, 0)
     return {
@@ -113,7 +113,7 @@ def by_state(stats: QueueStats) -> dict[str, int]:
 
 def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
     """
-    Count exactly, queue by queue.
+    Count each queue's jobs by state, exactly.
     """
     jobs = tables.jobs.c
     states = ("pending", "running", "retrying", "blocked")
@@ -130,7 +130,7 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
 
 def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list[QueueStats]:
     """
-    Like `queue_stats`, but each count stops at `limit`. It reads lane by lane, so a long backlog costs no more.
+    Count each queue's jobs by state, up to `limit`. It reads lane by lane, so a long backlog costs no more.
     """
     lanes: dict[str, list[QueueStats]] = {}
     for lane in find_lanes(connection, tables, ()):

@@ -141,7 +141,7 @@ def job_tables(connection: sa.Connection, tables: Tables) -> tuple[sa.Table, ...
 
 def select_records(connection: sa.Connection, tables: Tables, table: sa.Table) -> Query:
     """
-    Select what `record_of` needs.
+    Select the columns for a `JobRecord`.
     """
     left_out = {"state", "result", "traceback", "checkpoint", *missing_job_columns(connection, tables)}
     columns = [column for column in table.c if column.name not in left_out]
@@ -173,7 +173,7 @@ def read_job(connection: sa.Connection, tables: Tables, id: int) -> sa.RowMappin
 
 def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobRecord:
     """
-    Describe a row of `select_records`. Damaged rows are described as far as they can be read.
+    Convert a job's row to a `JobRecord`. A damaged row is converted as far as it can be read.
     """
     same: dict[str, Any] = {name: row.get(name) for name in SHOWN_AS_STORED}
     errors = read_errors(row.get("errors"))
@@ -212,7 +212,7 @@ def record_of(row: sa.RowMapping, registry: Registry, shard: str | None) -> JobR
 
 def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON] | None:
     """
-    The arguments that may be shown. Those of finished jobs were redacted when they were written, so they need no code.
+    A job's redacted arguments, or None. A finished job's are stored redacted, so its code is not needed.
     """
     try:
         arguments = plain_arguments(from_json(row["payload"]))

@@ -1,5 +1,5 @@
 """
-Finding and counting jobs in all three tables. Answers are exact, and long lists are paged by key.
+Finding and counting queued, failed and finished jobs. Answers are exact, and long lists use keyset pagination.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ MAX_PROBED_JOBS = 900  # from 1,000 values on, MariaDB turns IN into a table sca
 @dataclass(frozen=True, slots=True)
 class Search:
     """
-    Runs filters against the tables.
+    Finds and counts the jobs that match a `JobFilter`.
     """
 
     read: Run
@@ -57,7 +57,7 @@ class Search:
 
     def sources(self, wanted: JobFilter) -> list[sa.Table]:
         """
-        The tables to search.
+        The tables in which jobs can match `wanted`.
         """
         wanted.check_tables(self.read, self.tables)
         existing = self.read(partial(job_tables, tables=self.tables))
@@ -65,13 +65,13 @@ class Search:
 
     def records(self, wanted: JobFilter, limit: int) -> list[JobRecord]:
         """
-        The matches with the highest ids.
+        The matching jobs with the highest ids.
         """
         return self.describe(self.newest_rows(wanted, limit))
 
     def describe(self, rows: Sequence[sa.RowMapping]) -> list[JobRecord]:
         """
-        The records of rows from `select_records`, with what each job waits for.
+        Convert job rows to records, with what each job waits for.
         """
         jobs = [record_of(row, self.registry, self.shard) for row in rows]
         if not any(job.state in ("delayed", "retrying", "blocked") for job in jobs):
@@ -80,7 +80,7 @@ class Search:
 
     def with_receivers(self, wanted: JobFilter) -> JobFilter:
         """
-        Look up the jobs for which the terms of a filter are keys of signals or mailboxes.
+        Add to each search term of a filter the jobs that wait for a signal or mailbox with that key.
         """
 
         def look_up(connection: sa.Connection) -> tuple[Term, ...]:
@@ -91,7 +91,7 @@ class Search:
 
     def newest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
         """
-        The matches with the highest ids, as rows of `select_records`.
+        The rows of the matching jobs with the highest ids.
         """
         limit = min(check_integer(limit, "limit"), MAX_ID)
         rows: list[sa.RowMapping] = []
@@ -101,7 +101,7 @@ class Search:
 
     def merge(self, rows: list[sa.RowMapping], table: sa.Table, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
         """
-        Add the matches of another table to the newest rows so far. A job that has moved meanwhile is listed once.
+        Merge a table's matches into `rows`, keeping the highest ids. A job that has changed tables is listed once.
         """
         if len(rows) == limit:  # older rows cannot make the list
             wanted = replace(wanted, after_id=max(rows[-1]["id"] - 1, 0))
@@ -112,7 +112,7 @@ class Search:
 
     def longest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
         """
-        The running and kept matches whose runs are longest. It reads all of them.
+        The matching running or kept jobs with the longest runs. It reads all matches.
         """
         moment = self.read(read_clock)
 
@@ -133,7 +133,7 @@ class Search:
 
     def what_matched(self, row: sa.RowMapping, terms: Iterable[Term]) -> str:
         """
-        Why a row was found, for the terms of `with_receivers`. It shows no value but those that were searched for.
+        Say which parts of a job match search terms from `with_receivers`. Only values that were searched for are shown.
         """
         found = []
         for term in terms:
@@ -176,7 +176,7 @@ class Search:
         self, query: Query, table: sa.Table, wanted: JobFilter, size: int, *, ascending: bool
     ) -> Iterator[sa.RowMapping]:
         """
-        Find ids first, then read their rows: a scan is much slower if it has to carry all columns.
+        Yield a table's matching rows. Each page finds ids first, because a scan with all columns is much slower.
         """
         wanted = self.with_receivers(wanted)
         id = table.c.id
@@ -209,7 +209,7 @@ class Search:
 
     def _probe(self, wanted: JobFilter, connection: sa.Connection) -> list[int] | None:
         """
-        Read the ids in the wanted queue and state from the claim index. None unless they are few.
+        The ids of the jobs in the filter's queue and state, from the claim index. None if there may be many.
 
         A scan by id could pass the whole backlog to find one running job.
         """
@@ -242,6 +242,6 @@ class Search:
 
     def _task_ids(self, row: sa.RowMapping) -> tuple[str | None, str]:
         """
-        A generated task id contains its job's id, so it is found without the task's code.
+        A job's task id, and the one generated from its job id, which a search finds without the task's code.
         """
         return task_id_of(row, self.registry, self.shard), made_up_id(self.shard, str(row["name"]), row["id"])

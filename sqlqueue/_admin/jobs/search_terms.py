@@ -54,7 +54,7 @@ class Term:
     text: str | None = None
     """The whole term as it was typed, without quotes."""
     receivers: frozenset[int] = frozenset()
-    """The jobs that `text` is the key of a signal or a mailbox for. A search looks them up first."""
+    """The jobs that wait for a signal or mailbox whose key is `text`. A search looks them up first."""
 
     @property
     def id(self) -> int | None:
@@ -64,7 +64,7 @@ class Term:
     @property
     def task_id(self) -> str | None:
         """
-        The word, or the id in it if it is written as in Celery's log: `shop.send[…]`.
+        The search word as a task id. The id is extracted from Celery's log format: `shop.send[…]`.
         """
         found = NAME_WITH_TASK_ID.fullmatch(self.word or "")
         return found[1] if found else self.word
@@ -72,13 +72,13 @@ class Term:
     @property
     def job_ids(self) -> frozenset[int]:
         """
-        The jobs that may match and can be read by their primary key.
+        The ids that this term names: directly, in a task id, or by a signal's or mailbox's key.
         """
         return self.receivers.union(filter(None, (self.id, job_id_in(self.task_id or ""))))
 
     def condition(self, table: sa.Table) -> sa.ColumnElement[bool]:
         """
-        True for all rows that match, and for few others.
+        SQL that is true for all rows that match this term, and few others.
         """
         options = [self._in_payload(table.c.payload)]
         if self.word is not None:
@@ -112,7 +112,7 @@ class Term:
 
     def identifies(self, row: sa.RowMapping, task_ids: Collection[str | None]) -> list[str]:
         """
-        What the term matches in a row, apart from its arguments.
+        Which of a job's identifiers this term matches, such as "id" or "name".
         """
         found = {
             "id": self.id == row["id"],
@@ -126,7 +126,7 @@ class Term:
 
     def _is_later_link(self, row: sa.RowMapping) -> bool:
         """
-        Whether the row's task is going to send the task with this id. The sender of a chain gets the last link's id.
+        Whether this term is the id of a later task in the row's chain. A chain's sender gets the last link's id.
         """
         if not UUID.fullmatch(self.task_id or ""):
             return False
@@ -144,7 +144,7 @@ class Term:
 
 def _unescaped(payload: sa.ColumnElement[str], values: Iterable[JSON]) -> list[sa.ColumnElement[bool]]:
     """
-    Conditions for strings that are not ASCII. A push escapes them, but a trigger or another language does not.
+    Conditions that find non-ASCII strings unescaped. A push escapes them, but a trigger or another language does not.
     """
     strings = [value for value in values if isinstance(value, str) and not value.isascii()]
     return [contains_utf8(payload, json.dumps(string, ensure_ascii=False)) for string in strings]
@@ -184,7 +184,7 @@ def parse_search(text: str) -> tuple[Term, ...]:
 
 def argument_terms(arguments: object) -> tuple[Term, ...]:
     """
-    Terms for values by name, which are encoded as a push would encode them.
+    Search terms for a dict of argument values, encoded as by a push.
     """
     if (
         not isinstance(arguments, Mapping)
@@ -209,7 +209,7 @@ def check_search_text(text: object, name: str) -> str:
 
 def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     """
-    The value as it is stored with an annotation of its type, and without one.
+    The JSON forms in which a push may store a value, with or without an annotation.
 
     They differ in the order of a set, for example. A model may be stored with or without its unset fields.
     """

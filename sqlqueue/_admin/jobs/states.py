@@ -43,7 +43,7 @@ def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:
     Validate a state, and return it in lower case.
 
     Raises:
-        OptionError: it is none of these.
+        OptionError: it is not in `allowed`.
     """
     if not isinstance(state, str) or state.lower() not in allowed:
         raise OptionError(f"state must be one of {', '.join(allowed)}, got {state!r:.50}")
@@ -82,7 +82,7 @@ def in_state(tables: Tables, state: str) -> sa.ColumnElement[bool]:
 @built_once
 def state_of(tables: Tables, table: sa.Table) -> sa.ColumnElement[str]:
     """
-    The state of a row in one of the three tables of jobs.
+    SQL for the state of a row in the jobs, failed or finished table.
     """
     if table is tables.jobs:
         return sa.case(*((in_state(tables, state), state) for state in QUEUED))

@@ -29,7 +29,7 @@ MAX_WAITS = 3
 
 def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: JobRecord) -> JobRecord:
     """
-    Fill in `why_waiting` and `blocked_by`.
+    Add to a job's record why it is not running, and which job blocks it.
     """
     if job.state not in QUEUED or job.state == "running":
         return job
@@ -75,7 +75,7 @@ def with_waits(
     connection: sa.Connection, tables: Tables, rows: Sequence[sa.RowMapping], jobs: Sequence[JobRecord]
 ) -> list[JobRecord]:
     """
-    Fill in `waits` and `waits_for`. It takes one query for all suspended jobs, and none without any.
+    Add to each record what its job waits for. That takes one query if any job is suspended.
     """
     pairs = [(job, Reservation.of(row).holder) for job, row in zip(jobs, rows, strict=True)]
     suspended = [job.id for job, holder in pairs if job.state == "delayed" and holder in SUSPENSIONS]

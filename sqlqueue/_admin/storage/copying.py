@@ -122,7 +122,7 @@ def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
     """
     The highest id that each table has used.
 
-    References count, too: an earlier copy or release may have left a counter too low.
+    Ids that other rows refer to count too: an earlier copy or version may have left an id counter too low.
     """
     used = highest_references(connection, tables, scan=True)
     return {table: max(id, last_id(connection, table)) for table, id in used.items()}
@@ -130,7 +130,7 @@ def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
 
 def _progress(connection: sa.Connection, table: sa.Table) -> tuple[Any, int]:
     """
-    The key after which to resume, and the number of rows already copied.
+    The primary key after which to resume a table's copy, and the number of rows already copied.
 
     Tables with string keys start over, as each database sorts them differently.
     """
@@ -141,7 +141,7 @@ def _progress(connection: sa.Connection, table: sa.Table) -> tuple[Any, int]:
 
 def _read_group(connection: sa.Connection, columns: Columns, after: Any) -> Sequence[sa.RowMapping]:
     """
-    The next rows, at least one. Their sizes are read first, so that large payloads do not fill the memory.
+    The next rows to copy, limited by size but at least one. Sizes are read first, so large payloads do not fill memory.
     """
     key = _key(columns[0].table)
     lengths = [sa.func.coalesce(sa.func.length(column), 0) for column in columns if isinstance(column.type, sa.Text)]

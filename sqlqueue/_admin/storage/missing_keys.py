@@ -28,7 +28,7 @@ MAX_SAMPLES = 100
 
 def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence[str]) -> set[str]:
     """
-    The ids of unknown keys that queued jobs, their workflows and stored schedules need. This scans all their rows.
+    The ids of unknown encryption keys that queued jobs, their workflows and stored schedules need. It scans all rows.
     """
     found: set[str] = set()
     columns = [column for of_table in encrypted_columns(connection, tables) for column in of_table]
@@ -45,9 +45,9 @@ def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence
 
 def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int) -> int:
     """
-    Count the jobs that a worker has released because it lacked their key.
+    Count the jobs that a worker has released because it lacked their encryption key.
 
-    Only the last `limit` jobs of each lane are read, which is where a release puts them.
+    Only the last `limit` jobs of each lane are read, because released jobs go there.
     """
     jobs = tables.jobs.c
     count = 0

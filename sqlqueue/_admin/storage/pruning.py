@@ -1,5 +1,5 @@
 """
-Deleting what has outlived its retention. Each call is one short step, and returns whether more may be left.
+Deleting what has outlived its retention. Each call deletes one page, and returns whether more may be left.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ ROWS_PER_STEP = 4000  # eight groups of settlements, so that pruning outruns a d
 
 def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[bool, datetime]:
     """
-    Delete keys that expired after `since` and that no job holds. Also returns the `since` for the next call.
+    Delete keys that expired after `since` and that no job holds. Returns whether more may be left, and a new `since`.
     """
     keys, next_since = database.read(
         lambda connection: expired_keys(connection, database.tables, since), autocommit=True
@@ -61,7 +61,7 @@ def prune_failed(database: QueueDatabase, seconds: float) -> bool:
 
 def prune_statistics(database: QueueDatabase) -> bool:
     """
-    Delete old statistics: the charts' history, and the figures by job name.
+    Delete old statistics: the history for charts, and those by job name.
     """
     has_more = _prune(database, database.tables.history.c.ended_at, KEPT_SECONDS)
     return (_is_migrated(database) and _prune(database, database.tables.job_stats.c.ended_at, KEPT_SECONDS)) or has_more

@@ -1,5 +1,5 @@
 """
-Re-encrypts stored arguments with the first key, while workers keep running.
+Re-encrypts stored arguments with the first of `encryption_keys`, while workers run.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ DAMAGED = (ArgumentError, AttributeError, RecursionError, TypeError, ValueError)
 @dataclass(frozen=True, slots=True)
 class KeyUse:
     """
-    What still needs an old key.
+    How many rows and unique keys still need an old encryption key.
     """
 
     id: str
@@ -62,7 +62,7 @@ class Reencrypted:
     unknown_jobs: set[str] = field(default_factory=set)
     """The names of unregistered jobs. It is not known which of their plaintext arguments are sensitive."""
     plain_unique_keys: int = 0
-    """Values of sensitive jobs that were stored before encryption was turned on."""
+    """Unique keys of sensitive jobs that were stored before encryption was turned on."""
     old_keys: list[KeyUse] = field(default_factory=list)
 
 
@@ -96,7 +96,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
 
 def encrypted_columns(connection: sa.Connection, tables: Tables) -> list[Sequence[sa.Column[Any]]]:
     """
-    The columns that may need a key, by table. Each table comes before those that its values move to.
+    The columns that may be encrypted, by table. Each table comes before those that its values move to.
     """
     return [
         *([[tables.stored_schedules.c.payload]] if has_v2(connection, tables) else []),
@@ -108,7 +108,7 @@ def encrypted_columns(connection: sa.Connection, tables: Tables) -> list[Sequenc
 
 def _count(connection: sa.Connection, tables: Tables, encrypted: Sequence[Sequence[sa.Column[Any]]], id: str) -> KeyUse:
     """
-    Count the uses of a key. One statement has one snapshot, so it misses no job that moves between tables.
+    Count the uses of an encryption key, in one statement, so as to miss no job that moves between tables.
     """
     uses_key = [sa.or_(*(column.contains(f"{id}:") for column in columns)) for columns in encrypted]
     rows = [sa.select(sa.func.count()).where(condition) for condition in uses_key]
@@ -123,7 +123,7 @@ def _held(tables: Tables) -> sa.Select[Any]:
 
 class _Rewriter:
     """
-    One pass over one table.
+    Re-encrypts one table, in one pass.
     """
 
     def __init__(
@@ -207,9 +207,9 @@ class _Rewriter:
 
     def _unique_key(self, row: sa.Row[Any]) -> str:
         """
-        The key that a retry of a failed job takes.
+        The unique key that a failed job's retry takes, spelled with the current encryption key.
 
-        Keys that are held are not renamed, because a push could miss them meanwhile.
+        Rows of the keys table are not renamed, because a push could miss them meanwhile.
         """
         if not (KeyKind.KEYED_UNIQUE.matches(row.unique_key) or self._registry.is_sensitive(row.name)):
             return str(row.unique_key)

@@ -31,7 +31,7 @@ MARK_KEPT = 60 * 1_000_000  # microseconds after which workers delete a mark tha
 @contextmanager
 def marked(database: QueueDatabase) -> Iterator[Callable[[sa.Connection], bool]]:
     """
-    Keep a row in the table of keys inside the block. Yields a function that says whether a connection sees it.
+    Keep a marker row in the keys table during the block. Yields a function that says whether a connection sees it.
     """
     tables = database.tables
     mark = _new_mark()
@@ -69,7 +69,7 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
     """
     For each shard that answers, the others with the same tables.
 
-    Each writes its mark and then reads all marks, so the later of two such shards sees both.
+    Each writes a marker row and then reads all markers, so the later of two such shards sees both.
     """
     tables = database.tables
     shards = database.shards

@@ -24,7 +24,7 @@ __all__ = ["StepSweeps"]
 
 class StepSweeps:
     """
-    Sweeps one page of each table per call, so the cost does not grow with the number of waiting jobs.
+    Deletes orphaned steps and expired signals, and wakes jobs whose join has ended. A call reads one page of each.
     """
 
     def __init__(self, database: QueueDatabase) -> None:
@@ -55,7 +55,7 @@ class StepSweeps:
         Read the query's next page, and apply `change` to the values that `choose` selects.
 
         Args:
-            query: is read in the order of its first column. The functions get the values of its last.
+            query: is paged by its first column. `choose` gets the values of its last.
         """
         tables = self._database.tables
         column = query.selected_columns[0]

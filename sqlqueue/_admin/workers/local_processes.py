@@ -33,7 +33,7 @@ def own_identity() -> ProcessIdentity | None:
 
 def has_ended(process: ProcessIdentity | None) -> bool:
     """
-    Returns True only if that is certain.
+    Whether a process is certain to have ended.
     """
     if process is None or sys.platform != "linux":
         return False

@@ -41,7 +41,7 @@ class HealthyWorker(NamedTuple):
 
 def describe_worker(registry: Registry) -> str | None:
     """
-    The description of this process's worker. None if no library has one.
+    JSON about this worker for tools such as `celery inspect`. None if no library supplies any.
     """
     libraries = {library.name: found for library in registry.libraries if (found := library.describe())}
     if not libraries:
@@ -53,7 +53,7 @@ def describe_worker(registry: Registry) -> str | None:
 
 def store_description(connection: sa.Connection, tables: Tables, worker: str, text: str, *, has_changed: bool) -> None:
     """
-    Store a description, or put off its expiry.
+    Store what a worker says about itself for a library's tools, or extend its expiry.
     """
     if not has_v4(connection, tables):
         return

@@ -230,7 +230,7 @@ def describe_unserved(queue: str) -> str:
 
 def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
     """
-    Whether the tables of these names in another schema have due jobs and no live worker.
+    Whether the queue's tables in another schema have due jobs and no live worker.
     """
     query = sa.select(sa.exists().where(tables.jobs.c.available_at <= now()) & ~sa.exists().where(_alive(tables)))
     return bool(connection.scalar(query, execution_options={"schema_translate_map": {tables.jobs.schema: schema}}))
