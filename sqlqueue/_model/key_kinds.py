@@ -1,7 +1,7 @@
 """
-The kinds of rows in the table of keys, and how their keys are spelled.
+The kinds of rows in the keys table, and the formats of their keys.
 
-Released versions have stored these spellings, so they never change. `docs/contributing/stored-values.md` says what the
+Released versions have stored these formats, so they never change. `docs/contributing/stored-values.md` says what the
 other columns mean for each kind. The journal's keys are in `migrations/_journal.py`, because a downgrade reads them.
 """
 
@@ -84,7 +84,7 @@ SUFFIX_LENGTH = 26  # the longest suffix, with the rank of a waiter
 
 class KeyParts(NamedTuple):
     """
-    The parts of a `shared_key`.
+    The parts of a key in the keys table: `kind:owner/text`.
     """
 
     kind: str
@@ -98,12 +98,12 @@ class KeyParts(NamedTuple):
 
 def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
     """
-    The name of a row in the table of keys: readable if it is short and printable, and otherwise a digest.
+    The key of a row in the keys table: readable if short and printable, otherwise a digest.
 
     Args:
         kind: a `KeyKind`.
-        owner: the job that the key belongs to. Empty for a key of all jobs.
-        spare: how many characters more are going to be appended.
+        owner: the job name that the key is scoped to. Empty if all jobs share it.
+        spare: how many characters to leave for a suffix.
     """
     whole = f"{kind}:{owner}/{key}"
     if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith(DIGEST):
@@ -123,14 +123,14 @@ def split_key(key: str) -> KeyParts:
 
 def split_suffix(key: str) -> list[str]:
     """
-    The limit or waiting list of a slot or a lock row, and what follows it after a slash.
+    Split the key of a slot or lock row at its last slash, into its limit or waiting list and the suffix.
     """
     return key.rsplit("/", 1)
 
 
 def arguments_prefix(name: str) -> str:
     """
-    How the keys of `unique=True` begin for the jobs of this name, unless they are keyed or too long.
+    The prefix of this job's `unique=True` keys, unless they are hashed for encryption or for their length.
     """
     return f"{KeyKind.UNIQUE}:{name}/{ARGUMENTS}"
 
@@ -144,7 +144,7 @@ def is_limit(awaited: object) -> TypeGuard[str]:
 
 def replaced_job_in(awaited: object) -> str | None:
     """
-    The id of the replaced job for which a job is parked, if any.
+    The id of the replaced job that a parked job waits for, if `awaited` names such a waiting list.
     """
     if isinstance(awaited, str) and awaited.startswith(REPLACED_LIST):
         return awaited.removeprefix(REPLACED_LIST)
@@ -163,7 +163,7 @@ def list_of(key: str) -> str:
 
 def key_of_list(awaited: object) -> str | None:
     """
-    The key of the throttle for which a job is parked, if any. For a very long key it is one that no throttle has.
+    The throttle's key, if `awaited` names a throttle's waiting list. A very long key gives a digest that matches none.
     """
     if isinstance(awaited, str) and awaited.startswith(THROTTLE_LISTS):
         return awaited.removeprefix(KeyKind.WAITING_LIST.prefix)
@@ -180,7 +180,7 @@ def info_key(key: str) -> str:
 
 def throttle_of_info(key: str) -> str:
     """
-    The inverse of `info_key`.
+    A throttle's key, given that of the row that describes its waiting list.
     """
     kind, _, name = key.partition(":")
     return f"{KeyKind.RATE if kind == KeyKind.RATE_INFO else KeyKind.BREAKER}:{name}"

@@ -34,7 +34,7 @@ class LazyModule:
 
 def load_lazy_modules() -> None:
     """
-    Import them all before the first job. Later, a deploy may have replaced files, or a timeout may interrupt an import.
+    Import all lazy modules before the first job. Later a deploy may replace files, or a timeout interrupt an import.
     """
     for name in _names:  # an import may append more
         import_module(name)

@@ -130,7 +130,7 @@ def staying_enabled() -> Iterator[None]:
 
 class JobWarnings:
     """
-    Warnings about the code of a job, which each of its runs would repeat.
+    Logs each warning about a job's code once, instead of in every run.
     """
 
     def __init__(self) -> None:
@@ -152,7 +152,7 @@ def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error:
     The job's name is part of the format string, because error trackers group records by that.
 
     Args:
-        job: the `JOB_FIELDS`.
+        job: its id, name, queue and attempt.
         error: its traceback goes with the record.
     """
     name = str(_truncated(str(job["job_name"])))  # a damaged row can hold anything

@@ -2,7 +2,7 @@
 Decides whether a job whose run has failed is retried or fails permanently, when, and whether that uses an attempt.
 
 That depends on whose fault it was. The code that catches an error classifies it, by its error code or by where it
-occurred. Nothing here reads its text. Single jobs, chunks and relays all come here.
+occurred. Nothing here reads an error's text. Single jobs, chunks and relays all use this module.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ WAIT_REASONS = {
 
 def fault_of(jobs: int) -> Fault:
     """
-    The fault for an error without an outside cause. A job is only blamed if it ran alone.
+    Whose fault an error without an outside cause is: the job's own if it ran alone, otherwise unknown.
 
     Args:
         jobs: how many jobs shared the call or the send that failed.
@@ -74,7 +74,7 @@ def fault_of(jobs: int) -> Fault:
 
 def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None, *, is_repeatable: bool = False) -> Fault:
     """
-    Decide whose fault the error of one call was.
+    Decide whose fault it was that a run of these jobs failed.
 
     Args:
         cause: the outside cause of the error, if it has one.
@@ -98,7 +98,7 @@ def use_attempt(
     registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None
 ) -> Outcome:
     """
-    The outcome of a job's own fault.
+    The outcome of a failure that is the job's own fault: a retry, or a permanent failure.
 
     Args:
         delay: seconds until the next attempt, instead of the backoff.
@@ -115,7 +115,7 @@ def retry_for_free(
     registry: Registry, jobs: Sequence[HeldJob], fault: Fault, why: str, *, delay: float | None = None
 ) -> list[Outcome]:
     """
-    The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
+    Free retries for jobs that are not known to be at fault. All get the same delay, or jitter would scatter a chunk.
     """
     if fault is Fault.QUEUE:
         note = f"again in {RETRY_DELAY:g} s, there was no transaction for it: {why}"
@@ -139,7 +139,7 @@ def retry_for_free(
 
 def _before_deadline(delivery: Delivery, delay: float, fault: Fault) -> float:
     """
-    Shorten a delay, because a job must not miss its deadline for a fault that is not its own.
+    Shorten a free retry's delay, so that a job does not miss its deadline through no fault of its own.
     """
     if delivery.expires is None or not delivery.expires_within(delay):
         return delay
@@ -150,7 +150,7 @@ def _before_deadline(delivery: Delivery, delay: float, fault: Fault) -> float:
 
 def count_free_retry(jobs: Sequence[HeldJob], outcome: Outcome) -> None:
     """
-    Count the outcome against the free retries of its jobs, if it uses one.
+    If the outcome is a free retry, count it in each job's findings.
     """
     if outcome.excuse is not None:
         for job in jobs:
@@ -162,7 +162,7 @@ def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcom
     """
     The outcome of a job whose arguments cannot be decrypted.
 
-    No handler can cause a missing key, so it may wait without limit.
+    A damaged payload fails it. A missing key releases it without limit, as no handler can cause that.
     """
     if isinstance(error, TamperedValue):
         return Outcome(Status.FAILED, failure=Failure.from_text(str(error), Reason.DAMAGED), note=str(error))
@@ -176,7 +176,7 @@ def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcom
 
 def refuse(reason: str) -> Outcome:
     """
-    The outcome of a message that its broker rejected when it was sent alone.
+    The outcome that fails a message, which its broker rejected when it was sent alone.
     """
     failure = Failure.from_exception(Fail(reason), Reason.FAILED_BY_JOB)
     return Outcome(Status.FAILED, failure=failure, note=one_line(failure.message))
@@ -184,14 +184,14 @@ def refuse(reason: str) -> Outcome:
 
 def wait_for_broker(delivery: Delivery, delay: float) -> Outcome:
     """
-    The outcome of a message that its broker cannot take now. No handler can cause that, so it may wait without limit.
+    The outcome that releases a message that its broker cannot take now. No handler can cause that, so there is no cap.
     """
     return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))
 
 
 def wait_or_fail(job: HeldJob, reason: str, *, waited: float, limit: float) -> Outcome:
     """
-    The outcome of a broker's answer that is the message's own fault only if it lasts, such as an unknown topic.
+    Release a message whose broker gave an answer that may pass, such as "unknown topic". Fail it after `limit` seconds.
 
     Args:
         waited: seconds since the first such answer.

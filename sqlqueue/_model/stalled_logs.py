@@ -23,7 +23,7 @@ _stalled_lines: list[threading.Thread] = []
 @contextlib.contextmanager
 def impatient_logging() -> Iterator[None]:
     """
-    Pass the lines of this block through `log_impatiently`. It is for threads that renew leases or end the worker.
+    In this block, do not wait long for a blocked log handler. For threads that renew leases or end the worker.
     """
     token = is_impatient.set(True)
     try:
@@ -34,7 +34,7 @@ def impatient_logging() -> Iterator[None]:
 
 def log_impatiently(write: Callable[[], object]) -> None:
     """
-    Call a function that logs, but leave it behind if a handler blocks, as on a pipe that nobody reads.
+    Call a logging function in a new thread, and stop waiting if a log handler blocks, as on a full pipe.
     """
 
     def write_quietly() -> None:
@@ -56,7 +56,7 @@ def log_impatiently(write: Callable[[], object]) -> None:
 
 def is_log_stalled() -> bool:
     """
-    Whether a line that `log_impatiently` has left behind is still unwritten.
+    Whether a thread that `log_impatiently` stopped waiting for is still blocked.
     """
     for thread in list(_stalled_lines):
         if not thread.is_alive():

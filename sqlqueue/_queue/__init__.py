@@ -334,14 +334,14 @@ class Queue(
 
 def parts_of(queue: Queue) -> QueueParts:
     """
-    The queue's parts, for the layers above it. Not an attribute, so that editors do not offer it to users.
+    A queue's internal objects, for workers and tools. Not an attribute, so that editors do not offer it to users.
     """
     return queue._parts  # noqa: SLF001  # see above
 
 
 def narrowed(queue: Queue, names: Iterable[str]) -> Queue:
     """
-    The queue for workers and reports that cover only some of its shards.
+    A copy of the queue with only the named shards, for workers and reports.
     """
     view = copy(queue)
     shards = {name: queue.shard(name) for name in names}

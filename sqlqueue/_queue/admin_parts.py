@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 class AdminParts:
     """
-    Reports, administration and claims by hand. Each shard has its own.
+    The objects behind a queue's reports, administration and `claim()`. Each shard has its own.
     """
 
     def __init__(

@@ -1,5 +1,5 @@
 """
-The parts that do the work of a queue's methods.
+The internal objects that `Queue`'s methods delegate to.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class QueueParts:
 
 class HasParts:
     """
-    The attributes that all groups of `Queue`'s methods use.
+    Declares the attributes that all mixins of `Queue` use.
     """
 
     _parts: QueueParts

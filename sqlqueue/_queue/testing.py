@@ -1,5 +1,5 @@
 """
-The methods of `Queue` that lead to the testing kit, which loads its modules on first use.
+The methods of `Queue` that call the testing kit, which loads its modules on first use.
 """
 
 from __future__ import annotations

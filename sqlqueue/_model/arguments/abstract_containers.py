@@ -1,5 +1,5 @@
 """
-Containers that JSON lacks, where the annotation also allows a list or dict: a tuple for `Sequence[int]`, for example.
+Converts other containers to lists and dicts where the annotation allows it, such as a tuple for `Sequence[int]`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Convert: TypeAlias = Callable[[Any, Any], Any]
 
 def with_plain_containers(value: Any, annotation: Any, *, omits_unset: bool, levels: int = MAX_LEVELS) -> Any:
     """
-    A copy of the value with lists and dicts in place of such containers. What does not fit is left for its codec.
+    Copy a value, with other containers as lists and dicts where the annotation allows. Its codec checks the rest.
 
     Args:
         omits_unset: leave the unset fields of models at their defaults, as they will not be written.

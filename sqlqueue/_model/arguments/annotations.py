@@ -1,5 +1,5 @@
 """
-Inspecting type annotations: aliases, forward references, and the parts that they are made of.
+Inspecting type annotations: aliases, forward references and component types.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class UnsupportedAnnotation(Exception):
 
 def parts_of(annotation: Any, seen: list[Any]) -> Iterator[Any]:
     """
-    Everything that an annotation is made of, down to the fields of classes, with the marks in ``Annotated[…]``.
+    Yield an annotation and all its parts, including the fields of classes and the metadata of ``Annotated[…]``.
     """
     if any(annotation is other for other in seen):
         return

@@ -29,7 +29,7 @@ MAX_PLAIN_DIGITS = 100  # longer decimals are written with an exponent
 
 def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None], defaults: Mapping[str, Any]) -> str:
     """
-    The key that all equal arguments share.
+    The key of `unique=True`: a digest that is the same for equal arguments.
 
     Arguments with their default value are left out, so a job keeps its key when its function gains a parameter.
     """
@@ -50,7 +50,7 @@ def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None
 
 def payload_in_full(payload: str, serializer_of: Callable[[str], Serializer | None]) -> str:
     """
-    The payload with the unset fields of its models, which count for its key.
+    The payload with the unset fields of its pydantic models added, as they count for `unique=True`.
     """
     arguments = with_types(json.loads(payload), "unique")
     for name, short in arguments.items():
@@ -78,7 +78,7 @@ def _spellings(payload: str, serializer_of: Callable[[str], Serializer | None]) 
 
 def _tagged(value: Any) -> JSON:
     """
-    A value that a type table has restored, with the type in front of each part.
+    Canonical JSON of a value that has a type table, tagging each part by type, except JSON scalars.
     """
     if isinstance(value, dict):
         return ["dict", *sorted(map(_tagged, value.items()), key=_text)]
@@ -96,7 +96,7 @@ def _tagged(value: Any) -> JSON:
 
 def literal_arguments_key(payload: str) -> str:
     """
-    The key that release 0.2 stored: the same only for the same JSON.
+    The key of `unique=True` as release 0.2 stored it: a digest of the literal JSON.
     """
     return _digest(json.loads(payload))
 

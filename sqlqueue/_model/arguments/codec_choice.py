@@ -41,7 +41,7 @@ def codec_for(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool = F
     Build the codec for an annotation.
 
     Args:
-        known: the codecs of classes and aliases that are being read. One may refer to itself.
+        known: the codecs of the classes and aliases seen so far, for recursive types.
         omits_unset: leave out the unset fields of pydantic models.
     """
     if is_untyped(annotation):
@@ -109,7 +109,7 @@ def _read_alias(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool) 
 
 def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # noqa: PLR0911  # one for each form
     """
-    Read an annotation that is made of others: `list[…]`, `… | None`.
+    Build the codec for a compound annotation, such as `list[…]` or `… | None`.
     """
     origin = typing.get_origin(annotation)
     parts = typing.get_args(annotation)
@@ -139,7 +139,7 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
 
 def _read_annotated(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
     """
-    Use pydantic's marks only for a type that has no codec without them. Other types keep their stored form.
+    The codec for `Annotated[T, …]`. pydantic's metadata counts only if T has no codec, so stored forms do not change.
     """
     inner, *marks = typing.get_args(annotation)
     try:

@@ -38,7 +38,7 @@ MAX_KEYS = 10  # a push with unique=True looks up one spelling of its key for ea
 
 class MissingKey(NotConfigured):
     """
-    This process lacks the key of a value. Another one may have it.
+    This process lacks the encryption key of a value. Another process may have it.
     """
 
 
@@ -75,7 +75,7 @@ class Keyring:
         self, text: str, may_show: Callable[[str], bool], is_unknown: Callable[[str], bool] | None = None
     ) -> str:
         """
-        Encrypt the arguments that may not be shown.
+        Encrypt those arguments of a payload that `may_show` rejects.
 
         A partly encrypted payload that these keys cannot open stays as it is.
 
@@ -94,7 +94,7 @@ class Keyring:
 
     def reencrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
         """
-        `encrypt` that also moves a payload to the first key. What was encrypted stays so. Raises as `decrypt` does.
+        Like `encrypt`, but also re-encrypt what is already encrypted, with the first key. Raises as `decrypt` does.
         """
         payload: Any = from_json(text)
         if not is_encrypted(payload):
@@ -121,7 +121,7 @@ class Keyring:
         """
         For display: decrypt the arguments that were encrypted only because the producer lacked the job's code.
 
-        What the producer knew to be sensitive stays hidden, as the job's code here may lack that mark.
+        What the producer knew to be sensitive stays hidden, as the job's code here may lack `Sensitive`.
         """
         unknown = [name for name, value in payload.items() if value == PRECAUTION]
         if not unknown or not is_encrypted(payload):
@@ -141,7 +141,7 @@ class Keyring:
 
     def keyed(self, unique_key: str) -> list[str]:
         """
-        A stored unique key in the spelling of each encryption key. Without that key nobody can test a guess against it.
+        The HMACs of a stored unique key, one per encryption key. Without that key nobody can test guesses.
         """
         spellings = []
         for id, start in zip(self.ids, self._hashes, strict=True):

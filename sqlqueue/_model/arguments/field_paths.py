@@ -1,5 +1,5 @@
 """
-Names the field of a pydantic model that is at fault. Values and the keys of dicts may be secret, so they are left out.
+Names the offending field of a pydantic model in errors. Values and dict keys may be secret, so they are left out.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def describe_changed(value: Any, restored: Any) -> str:
 
 def _parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
     """
-    Each step into a value, with what it leads to in the value and in its copy.
+    For each field or item, yield its path segment, its value, and its restored value.
     """
     if hasattr(type(restored), "model_fields") and isinstance(value, type(restored)):
         for name in type(restored).model_fields:
@@ -72,7 +72,7 @@ def _field_names(annotation: Any) -> Iterator[str]:
 
 def _path(location: tuple[str | int, ...], names: set[str]) -> str:
     """
-    The location up to its last declared field. Any other name in it, such as the key of a dict, becomes an asterisk.
+    Format a pydantic error's location up to its last declared field. Other names, such as dict keys, become `*`.
     """
     steps = [f"[{step}]" if type(step) is int else f".{step if step in names else '*'}" for step in location]
     last = max((index for index, step in enumerate(location) if step in names), default=-1)

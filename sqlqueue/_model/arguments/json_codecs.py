@@ -87,7 +87,7 @@ class Codec:
     reads: frozenset[type]
     """The JSON types that `decode` accepts. A union chooses its member by them."""
     restores: bool = True
-    """Whether `decode` returns anything other than the JSON itself."""
+    """Whether `decode` changes the JSON."""
 
 
 def as_dict(value: Mapping[Any, Any]) -> dict[Any, Any]:
@@ -120,7 +120,7 @@ JSON_TYPES = frozenset((type(None), bool, *(base for base, _ in _BASES)))
 
 def as_base(value: Any) -> Any:
     """
-    The value as one of JSON's own types, or as it is if it belongs to none of them.
+    The value as one of JSON's own types, or unchanged if none fits.
     """
     kind = type(value)
     if kind is str:
@@ -257,7 +257,7 @@ def _write_member(member: Codec, union_reads: frozenset[type], value: Any, level
 
 def union_codec(members: list[Codec]) -> Codec:
     """
-    Values are written by the first member that takes them, and read by the first that reads their type.
+    A union's codec: the first member that accepts a value encodes it, and the first for its JSON type decodes it.
     """
     name = " | ".join(dict.fromkeys(member.name for member in members))
     reads = frozenset(kind for member in members for kind in member.reads)

@@ -1,5 +1,5 @@
 """
-Models, dataclasses and enums in a value that has no annotation.
+Serializes pydantic models, dataclasses and enums in unannotated values.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NOT_JSON = "which is not JSON serializable: pass text, numbers, lists, dicts, da
 
 def write_with_models(value: object, place: str, *, with_enums: bool = False) -> str:
     """
-    Write a value like one without an annotation, but each model as the JSON from which its class would restore it.
+    Serialize an unannotated value, with each dataclass or pydantic model in it as the JSON that its class reads.
 
     Args:
         with_enums: also write an enum as its value, which equals no member unless an annotation restores it.

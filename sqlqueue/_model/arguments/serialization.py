@@ -1,5 +1,5 @@
 """
-Values as JSON: what can be an argument, how it is written, and how a handler gets it back.
+Serializes arguments as JSON, and restores them for a handler.
 
 Each annotation has a codec. The codec of a list, dict, union or dataclass is made of those of its parts. pydantic, if
 it is installed, handles the remaining types.
@@ -100,11 +100,11 @@ class Serializer:
             self.omits_unset |= omits_unset and hasattr(part, "model_fields")
         self._codec = codec_for(annotation, {}, omits_unset=self.omits_unset)
         self.restores: bool = self._codec.restores
-        """Whether `decode` returns anything else than the JSON itself."""
+        """Whether `decode` changes the JSON."""
 
     def in_full(self) -> Serializer:
         """
-        The serializer of the same annotation that writes all fields of models.
+        A variant of this serializer that writes all fields of models.
         """
         if self.omits_unset and self._in_full is None:
             self._in_full = Serializer(self._place, self.annotation)
@@ -112,7 +112,7 @@ class Serializer:
 
     def encode(self, value: Any, *, converts_containers: bool = True) -> Any:
         """
-        The value for `to_json` or `write_value`. It is plain JSON unless it has parts that need a type table.
+        Encode a value for `to_json` or `write_value`: plain JSON, except for parts that need a type table.
 
         Args:
             converts_containers: accept a tuple for a `Sequence` and the like, if the value does not fit as it is.
@@ -195,7 +195,7 @@ def from_json(text: object) -> dict[str, JSON]:
 
 def encode_untyped(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Arguments for `to_json`, where the job's function is unknown.
+    Encode arguments without annotations, for a job whose function is unknown.
 
     Raises:
         ArgumentError: a name or value cannot be stored.
@@ -226,7 +226,7 @@ def without_reserved(payload: Mapping[str, JSON]) -> dict[str, JSON]:
 
 def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
     """
-    The arguments of a payload, with the types that its table gives them. Annotations are not applied yet.
+    The arguments of a payload, restored by its type table. Annotations are not applied yet.
 
     Raises:
         ArgumentError: the entries under the reserved key are damaged, or from a newer version.
@@ -250,7 +250,7 @@ def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
 
 def write_value(encoded: Any) -> str:
     """
-    A cursor or result as text.
+    Serialize an encoded value, such as a job's result or a checkpoint's cursor.
 
     Any JSON could be a plain value, so one with a type table is marked by a prefix. That also makes releases up to 0.3
     fail on it, where they would otherwise go on with wrong types.
@@ -263,7 +263,7 @@ def write_value(encoded: Any) -> str:
 
 def read_value(text: str, place: str, *, as_json: bool = False) -> Any:
     """
-    Read what `write_value` wrote.
+    Parse a stored value, such as a result or cursor.
 
     Args:
         as_json: ignore its type table.

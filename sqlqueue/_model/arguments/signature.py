@@ -89,7 +89,7 @@ class Signature:
     """Whether calling the function returns a coroutine."""
     takes_context: bool
     session_type: Any
-    """The class of the session or Connection that comes before the arguments. None if there is none."""
+    """The class of the session or Connection before the arguments, if any."""
     required: frozenset[str]
     """The arguments that have no default. Known even while annotations are unresolved."""
     positional: tuple[str, ...]
@@ -106,7 +106,7 @@ class Signature:
         """The serializer of the values in `**kwargs`."""
         self._result: Serializer | None = None
         self._marked: frozenset[str] = frozenset()
-        """The names that the option `sensitive` has given."""
+        """The names from the option `sensitive`."""
         self._check_function()
         self.is_resolved: bool = False
         """Whether every annotation has been read."""
@@ -119,7 +119,7 @@ class Signature:
     @property
     def sensitive(self) -> frozenset[str]:
         """
-        The parameters with ``Sensitive`` anywhere in their annotation, and those that were marked.
+        The parameters with ``Sensitive`` anywhere in their annotation, or named by the option `sensitive`.
         """
         if not self.is_resolved:
             self.resolve()
@@ -235,7 +235,7 @@ class Signature:
 
     def check_names(self, payload: Mapping[str, Any]) -> None:
         """
-        `check_call` for the arguments of a payload.
+        Raise ArgumentError if a payload has an unknown argument or lacks one.
         """
         self._serializers_for(payload)
 
@@ -257,7 +257,7 @@ class Signature:
 
     def decode(self, payload: Mapping[str, JSON]) -> dict[str, Any]:
         """
-        The values of the parameters, by name: a tuple for `*args`, and a dict for `**kwargs`.
+        Decode a payload into values by parameter name: a tuple for `*args`, and a dict for `**kwargs`.
 
         Raises:
             ArgumentError: the payload does not fit the function.
@@ -276,7 +276,7 @@ class Signature:
 
     def bind(self, function: Callable[..., Any], arguments: dict[str, Any], *first: Any) -> Callable[..., Any]:
         """
-        Bind the function to the result of `decode`.
+        Bind a handler to its decoded arguments.
 
         `first` is the context, if any. The returned callable takes the session, if any, and passes it after `first`.
         """
@@ -290,7 +290,7 @@ class Signature:
 
     def check_takes_arguments_of(self, source: Signature) -> None:
         """
-        Check that every payload of `source` gives this function the same values, and that sensitive ones stay hidden.
+        Check that this `on_failure` handler reads all payloads of `source` unchanged, and hides sensitive values.
 
         This resolves both signatures.
 
@@ -412,7 +412,7 @@ class Signature:
 
     def _read(self, *, is_final: bool) -> None:
         """
-        Read the parameters.
+        Inspect the handler's parameters, and build their serializers.
 
         Args:
             is_final: raise if a name in an annotation is not defined. Otherwise the parameters are read again later.
@@ -470,7 +470,7 @@ class Signature:
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
         """
-        What a push takes, given the parameters after the context and the session.
+        A hook that maps the handler's parameters, after context and session, to those of a push.
         """
         return parameters
 
@@ -495,7 +495,7 @@ class Signature:
 
     def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
         """
-        The class that annotates the context or session, and whether that is certain.
+        The class of a parameter that may be the context or session, and whether that is certain.
 
         A class that is imported only for type checkers cannot be resolved. Then the text of the annotation decides.
         """

@@ -54,7 +54,7 @@ KOMBU_TYPES: Mapping[str, Callable[[Any], object]] = {
 
 class StoredTask(NamedTuple):
     """
-    A call of a task.
+    A task's arguments and its library's message, as a payload stores them.
     """
 
     args: list[Any]
@@ -70,7 +70,7 @@ def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: 
 
     Args:
         parameters: the names of the function's positional parameters, as far as the sender knows them.
-        hides_arguments: keep them inside the message, and let the task count as sensitive.
+        hides_arguments: store the arguments inside the library's message, and mark the task as sensitive.
 
     Raises:
         ArgumentError: an argument has a reserved name.
@@ -120,8 +120,7 @@ def task_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
 
 def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
     """
-    The payload's "task" entry, if it has yet to run. None for other jobs, even if they carry the payload of an ended
-    task.
+    The metadata in the payload of a task that has not ended. None for other jobs, even a notice with a task's payload.
     """
     entry = task_entry(payload)
     return entry if entry is not None and "ending" not in entry else None
@@ -129,7 +128,7 @@ def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
 
 def kept_entry(payload: Mapping[str, Any]) -> dict[str, Any]:
     """
-    The metadata in a kept task's payload: only what finds the task by its id. A task without a message has no id.
+    The metadata that a kept task retains for lookups: its library and task id. A push by name stores neither.
     """
     entry = task_entry(payload) or {}
     return {RESERVED: {TASK: {name: entry[name] for name in ("library", "id") if name in entry}}}
@@ -137,21 +136,21 @@ def kept_entry(payload: Mapping[str, Any]) -> dict[str, Any]:
 
 def ended(payload: Mapping[str, Any], ending: Mapping[str, Any]) -> str:
     """
-    Add a task's ending to its payload, which may be encrypted, for the job that follows up on it.
+    A task's payload, perhaps encrypted, plus how it ended: for its notice or `on_failure` job.
     """
     return to_json({**payload, RESERVED: payload[RESERVED] | {TASK: payload[RESERVED][TASK] | {"ending": ending}}})
 
 
 def arguments_only(payload: Mapping[str, Any]) -> str:
     """
-    The part of the payload that `unique=True` compares. The message is left out, because each has its own id.
+    A task's arguments, for `unique=True` to compare. The library's message is left out, as each has its own id.
     """
     return to_json(payload[MESSAGE].get("arguments") or without_reserved(payload))
 
 
 def native_call(payload: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any]]:
     """
-    The arguments for a native job that has taken over the task's name. The library need not be installed any more.
+    A task's args and kwargs, for a native job that has taken over its name. The library need not be installed.
 
     Raises:
         ArgumentError: only the library can run this message.

@@ -34,7 +34,7 @@ def parse_value(text: str, name: str, *, quote: Callable[[str], str] | None = st
     The JSON value of a text, or else the text itself.
 
     Args:
-        quote: writes the spellings that an error suggests, for example for a shell. None if the text may be a secret.
+        quote: quotes the corrections that an error suggests, as for a shell. None if the text may be a secret.
 
     Raises:
         OptionError: the text is nearly JSON.

@@ -61,7 +61,7 @@ def without_unset(value: Any, written: Any, restore: Callable[[Any], Any]) -> An
 
 def with_unset(short: Any, restored: Any, full: Any) -> Any:
     """
-    Undo `without_unset`. Nothing else is added, since a factory may give another value each time.
+    Add the omitted unset fields of models back to `short`. Add nothing else, as a default factory's value may vary.
 
     Args:
         restored: the value that `short` was decoded to.
@@ -83,7 +83,7 @@ def with_unset(short: Any, restored: Any, full: Any) -> Any:
 
 def is_omissible(model: Any, name: str) -> bool:
     """
-    Whether this is an unset field of a model that still has its plain default, and is not a tag.
+    Whether a pydantic field is unset, still has its static default, and is no one-value `Literal`, a union's tag.
     """
     field = getattr(type(model), "model_fields", {}).get(name)
     if field is None or name in model.model_fields_set or name not in vars(model):
@@ -120,7 +120,7 @@ def _parts(value: Any, written: dict[Any, Any] | list[Any]) -> Iterable[tuple[An
     """
     For each part of a value: its key or index in the JSON, its name if it is the field of a model, and the part.
 
-    A custom serializer may mislead this. Sets are skipped, because their order changes when they are restored.
+    A custom serializer may cause mismatches. Sets are skipped, because their order changes when they are restored.
     """
     kind = type(value)
     if isinstance(written, list):

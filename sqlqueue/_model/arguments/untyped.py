@@ -63,9 +63,9 @@ DAMAGED = "does not match its stored types, or they were written by a newer vers
 @dataclass(slots=True, eq=False)
 class Typed:
     """
-    Marks a part of an encoded value until `split` takes the marks out.
+    Wraps a part of an encoded value that needs a type table, until `split` builds that.
 
-    The JSON encoder refuses it, so plain values need no search for it.
+    The JSON encoder raises on it, so plain values need not be searched.
     """
 
     name: str | None
@@ -160,9 +160,9 @@ def _split_items(name: str, items: list[Any]) -> tuple[JSON, JSON]:
 
 def restore(value: JSON, table: JSON, levels: int = MAX_TABLE_LEVELS) -> Any:
     """
-    Give plain JSON the types in its table.
+    Restore a value from plain JSON and its type table.
 
-    Each step consumes a part of the value, so no table can cause more work than the value's size.
+    Each recursion consumes a part of the value, so no table can cause more work than the value's size.
 
     Raises:
         Misfit: the table is damaged, or names a type that this version does not know.

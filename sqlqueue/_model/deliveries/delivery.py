@@ -17,7 +17,7 @@ __all__ = ["Delivery", "Limit", "Lineage"]
 
 class Limit(NamedTuple):
     """
-    How many jobs of a key may run at once.
+    A concurrency limit: how many jobs of a key may run at once.
     """
 
     key: str
@@ -95,7 +95,7 @@ class Delivery:
     payload_text: str = field(default="", repr=False, compare=False)
     """The stored payload of a job in a chunk, which may be decoded more than once."""
     handovers_began: float | None = field(default=None, repr=False, compare=False)
-    """If a settlement has leased it: when the first of its predecessors was claimed."""
+    """If it was leased in a handover: when the first of its predecessors was claimed."""
     started: float | None = field(default=None, repr=False, compare=False)  # unused
     result: str | None = field(default=None, repr=False, compare=False)  # unused
     result_error: str | None = field(default=None, repr=False, compare=False)  # unused
@@ -120,7 +120,7 @@ class Delivery:
     is_discarded_if_late: bool = field(default=False, repr=False, compare=False)
     """It has a deadline, and `on_deadline="discard"`."""
     is_marked: bool = field(default=False, repr=False, compare=False)
-    """Its row may have a lower `max_attempts`. See `start_marks.py`."""
+    """A start mark may have lowered its row's `max_attempts`."""
     has_steps: bool = field(default=False, repr=False, compare=False)
     lineage: Lineage | None = field(default=None, repr=False, compare=False)
     """Set for the child of a join."""
@@ -140,7 +140,7 @@ class Delivery:
     @property
     def ctid(self) -> str | None:
         """
-        PostgreSQL's name for `place`, which keeps its name because released constructors take it. Not API.
+        The row's ctid on PostgreSQL. The field is still called `place`, as released constructors take that. Not API.
         """
         return self.place
 
@@ -154,7 +154,7 @@ class Delivery:
     @property
     def has_followers(self) -> bool:
         """
-        Whether its end may let other jobs start.
+        Whether the job's end may let others start: through a chain, batch, gate or replacement.
         """
         return self.is_chained or self.batch is not None or self.is_gated or self.is_replaced
 
@@ -175,7 +175,7 @@ class Delivery:
 
     def expires_within(self, seconds: float) -> bool:
         """
-        Whether its deadline passes in that time.
+        Whether the job's deadline passes within `seconds`.
         """
         return self.expires is not None and self.expires <= self.clock() + seconds
 

@@ -1,5 +1,5 @@
 """
-The kinds of faults, and what failed runs have shown about a job. `retry_or_fail.py` decides by them.
+Whose fault a failure can be, and a job's findings. `retry_or_fail.py` decides on retries by both.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ class Fault(Enum):
 
 
 EXCUSED = frozenset(Fault) - {Fault.OWN, Fault.UNKNOWN}
-"""The handler's error is retried for free, whatever it is."""
+"""The faults that get a free retry, whatever the handler raised."""
 
 
 class Findings(NamedTuple):
     """
-    What earlier runs have shown about a job. Its row keeps this in a header, from one claim to the next.
+    What a job's row remembers of earlier runs, such as its free retries. It is stored in a header.
     """
 
     free_retries: int = 0
@@ -49,7 +49,7 @@ class Findings(NamedTuple):
     needs_lock: bool = False
     """Its transaction has met a conflict, perhaps with a renewal, so the next one locks its row first."""
     refused_at: int = 0
-    """When a broker first gave it an answer that may be final, in milliseconds after its push."""
+    """When a broker first postponed it for a reason that may be permanent, in ms after its push."""
     has_started: bool = False
     """Its handler has been called. Only noted for members of batches, which `stop_on_failure` then does not skip."""
     key_misses: int = 0
@@ -61,7 +61,7 @@ class Findings(NamedTuple):
     @classmethod
     def from_text(cls, text: str) -> Findings:
         """
-        Parse the header, ignoring anything that sqlqueue did not write.
+        Parse findings from their JSON header, ignoring anything that sqlqueue did not write.
         """
         with suppress(ValueError, AttributeError, RecursionError):
             numbers: dict[str, Any] = {

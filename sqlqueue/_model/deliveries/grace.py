@@ -1,7 +1,7 @@
 """
 For how long an expired lease or hold still counts, because an outage may have kept its worker from renewing it.
 
-A worker decides that in `_worker/policy/grace.py`. These are the answers for everybody else.
+A worker computes that in `_worker/policy/grace.py`. Other callers use these fixed values.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ UNSEEN_OUTAGE = 300
 
 def no_grace() -> int:
     """
-    For `queue.claim()`, which has to get the jobs of a dead worker at its first call.
+    No grace, for `queue.claim()`, whose first call must get a dead worker's jobs.
     """
     return 0
 
 
 def cautious_grace() -> int:
     """
-    For operators' commands and child processes. They leave expired slots and turns to the repairs of workers.
+    The longest grace, for operators' commands and child processes. They leave expired slots and turns to the repair.
     """
     return UNSEEN_OUTAGE

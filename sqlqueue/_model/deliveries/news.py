@@ -1,5 +1,5 @@
 """
-What an idle worker can hear about pushes.
+The kinds of push notifications that an idle worker can get.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ __all__ = ["News"]
 
 class News(IntEnum):
     """
-    Who is expected to look for a new job. The most urgent kind comes last.
+    Which idle worker a push notification asks to claim, in ascending order of urgency.
     """
 
     NONE = 0

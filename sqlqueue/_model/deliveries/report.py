@@ -15,7 +15,7 @@ __all__ = ["NO_REPORT", "RunReport"]
 
 class RunReport(NamedTuple):
     """
-    The facts about a run that its settlement needs. An isolated job's process sends them back whole.
+    The facts about a run that its settlement needs. A child process sends all of them to its worker.
 
     Most jobs share `NO_REPORT`.
     """

@@ -21,7 +21,7 @@ from .options import HandlerOptions, PushOptions, PushOptionValues, check_intege
 __all__ = ["ITEM", "ChunkedJob", "ItemOutcomes", "significant_headers"]
 
 ITEM = "item"
-"""The one argument of such a job, whatever its handler calls the list."""
+"""The name of a chunked job's only argument, whatever its handler calls the list."""
 MAX_SIZE = 1000
 TRACING_HEADERS = ("traceparent", "tracestate", "baggage", "sentry-trace")
 REFUSED = {
@@ -34,13 +34,13 @@ REFUSED = {
 
 class ItemOutcomes(dict[int, Outcome]):
     """
-    Outcomes of single items, by index, which a handler without a session may return. The other items are done.
+    Outcomes by item index, which a chunked handler without a session may return. Other items are done.
     """
 
 
 class ChunkSignature(Signature):
     """
-    Reads `views: list[View]` as the argument `item: View`.
+    A chunked handler's signature: for `views: list[View]`, a push takes one `item: View`.
     """
 
     list_parameter: str

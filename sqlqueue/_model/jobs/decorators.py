@@ -4,10 +4,9 @@ The types of a function that becomes a job, for type checkers.
 `Queue.job` and `JobDecorator` have the same overloads, and the first match wins. A leading context and session are not
 arguments of a push. The session is an argument of a direct call.
 
-A subclass of Session counts as a session, so an overload has a type variable there. That variable also fits a first
-argument of type Any or object, and for ty one of any type, as a class could inherit from both it and Session. So
-earlier overloads take the functions whose first argument has a usual type. For all others ty accepts any arguments at
-the push.
+A subclass of Session counts as a session, so an overload has a type variable there. That variable also matches Any and
+object, and in the checker ty every type, as a class could inherit from both that type and Session. So earlier overloads
+match common first arguments, such as str. For the rest, ty accepts any arguments at the push.
 """
 
 from __future__ import annotations
@@ -66,7 +65,7 @@ V_contra = TypeVar(
 @final
 class Uninhabited:
     """
-    Has no instances, and no class can inherit from it.
+    A type variable's bound that has no instances and no subclasses.
     """
 
 
@@ -78,7 +77,7 @@ Only the type checker ty matches a first argument with this.
 
 class TakesValue(Protocol[V_contra, P, R_co]):
     """
-    A function whose first argument has a usual type, Any or object.
+    A handler whose first argument is Any, object or a common type such as str, and so no session.
     """
 
     @overload
@@ -89,7 +88,7 @@ class TakesValue(Protocol[V_contra, P, R_co]):
 
 class TakesContextAndValue(Protocol[V_contra, P, R_co]):
     """
-    Like `TakesValue`, for a function that takes a context first.
+    A handler that takes a context, and then Any, object or a common type such as str.
     """
 
     @overload
@@ -100,7 +99,7 @@ class TakesContextAndValue(Protocol[V_contra, P, R_co]):
 
 class JobDecorator(Protocol):
     """
-    `@queue.job(…)`.
+    The type of the decorator that `@queue.job(…)` returns.
     """
 
     @overload
@@ -133,7 +132,7 @@ class JobDecorator(Protocol):
 
 class ChunkedDecorator(Protocol):
     """
-    `@queue.chunked(…)`: a push takes one item of the handler's list.
+    The type of `@queue.chunked(…)`: a push takes one item of the handler's list.
     """
 
     @overload
@@ -148,7 +147,7 @@ class ChunkedDecorator(Protocol):
 
 class SubscriberDecorator(Protocol[E]):
     """
-    `@queue.subscribe(…)`: the first argument after the context and the session is the event.
+    The type of `@queue.subscribe(…)`: the handler's first argument after context and session is the event.
     """
 
     @overload

@@ -22,7 +22,7 @@ Fill = Callable[[str], Mapping[str, str] | None]
 F = TypeVar("F", bound=Fill)
 
 destination: ContextVar[str] = ContextVar("sqlqueue_destination", default="")
-"""The queue of the push whose headers are being filled. For tracing: the functions are given only the name."""
+"""The queue of the push whose headers are being filled. For tracing, as fill functions get only the job's name."""
 
 
 class Headers(HeadersNames):

@@ -73,7 +73,7 @@ class Enqueuer(Protocol):
 
 class PushTarget(Protocol):
     """
-    What a job pushes through.
+    What a job needs of its queue's `Pusher` to push and delete rows.
     """
 
     @property
@@ -165,7 +165,7 @@ class BoundJob(Pushable):
 
     def for_push(self) -> BoundJob:
         """
-        What one push writes. A relay's message gets its id here.
+        The bound job to write in one push: itself, or for a relay's message a copy with a new id.
         """
         return self
 
@@ -395,7 +395,7 @@ class Job(Generic[P, R_co]):
 
 class JobFunction(Job[P, R_co], Generic[P, R_co, Called]):
     """
-    A job as the decorator returns it. Type checkers also know how it is called: a transactional one with a session.
+    What `@queue.job` returns: a Job whose direct call is typed too, with the session of a transactional handler.
     """
 
     def __call__(self, *args: Called.args, **kwargs: Called.kwargs) -> R_co:

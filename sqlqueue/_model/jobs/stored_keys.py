@@ -38,7 +38,7 @@ class Spellings(NamedTuple):
 
 def stored_key(unique: str | Key, name: str) -> str:
     """
-    The string under which a unique key is stored: readable when it is short and printable, a digest otherwise.
+    A unique key's stored form: readable if short and printable, otherwise a digest.
     """
     if isinstance(unique, Key):
         return shared_key(KeyKind.UNIQUE, "", unique.text)
@@ -47,7 +47,7 @@ def stored_key(unique: str | Key, name: str) -> str:
 
 def stored_once_key(key: str) -> str:
     """
-    The string under which the key of `Queue.once` is stored.
+    The stored form of a `Queue.once` key.
 
     Raises:
         OptionError: not a string, or an empty one.
@@ -57,7 +57,7 @@ def stored_once_key(key: str) -> str:
 
 def stored_order(ordered_by: str | None) -> str | None:
     """
-    The string under which the key of jobs that run in order is stored.
+    The stored form of an order key.
     """
     if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith(DIGEST)):
         return ordered_by
@@ -70,7 +70,7 @@ def fair_prefix(queue: object, priority: object) -> str:
 
 def stored_fair_key(queue: object, priority: object, fair_by: str) -> str:
     """
-    The string under which a fair key is stored.
+    The stored form of a fair key.
 
     The lane is part of the value, so statements need no condition on the queue, for which a planner might read the
     whole lane instead.
@@ -87,7 +87,7 @@ def fair_key_in(stored: object) -> str | None:
 
 def former_once_key(key: str) -> str | None:
     """
-    Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
+    Release 0.1's spelling of a `Queue.once` key, if the migration could not rename it, as either form is hashed.
     """
     if not split_key(stored_once_key(key)).is_digest:
         return None

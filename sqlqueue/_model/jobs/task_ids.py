@@ -1,5 +1,5 @@
 """
-The task id of a job that was pushed without its library, as by `push_named`, and so has no message with an id.
+Generates the id of a task that was pushed without its library, as by `push_named`, and so has none.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ JOB_ID_BITS = 2**48 - 1
 
 def made_up_id(shard: str | None, name: str, job_id: int) -> str:
     """
-    A UUID that is the same for each attempt.
+    A UUID for a task pushed without an id. It contains the job's id, and is the same in each attempt.
     """
     digest = uuid5(NAMESPACE_OID, f"{shard}/{name}/{job_id}")
     return str(UUID(int=digest.int & ~JOB_ID_BITS | job_id & JOB_ID_BITS))
@@ -22,7 +22,7 @@ def made_up_id(shard: str | None, name: str, job_id: int) -> str:
 
 def job_id_in(task_id: str) -> int | None:
     """
-    The job that has this task id, if it was made up. Check the answer with `made_up_id`.
+    The job id inside a task id that `made_up_id` may have generated. Call that to verify it.
     """
     try:
         parsed = UUID(task_id)

@@ -43,7 +43,7 @@ class Interrupted(BaseException):
 
 class Process(NamedTuple):
     """
-    Where tasks are going to run.
+    Describes to a library the worker, child process or test that will run its tasks.
     """
 
     kind: Literal["worker", "child", "test"]
@@ -55,7 +55,7 @@ class Process(NamedTuple):
     child_index: int = 0
     """The lowest number that no other child of the worker had when this child started."""
     setup: object = None
-    """What the library's own command tells its children."""
+    """Settings from the library's worker command, for its child processes."""
 
 
 class Library(Protocol):
@@ -72,12 +72,12 @@ class Library(Protocol):
 
     def default_concurrency(self) -> int | None:
         """
-        The concurrency of `sqlqueue work` without the option, if the library's settings rule out the usual one.
+        The default concurrency of `sqlqueue work`, if the library's settings require a special one.
         """
 
     def moved_queues(self) -> frozenset[str] | None:
         """
-        The queues that are in the database, if the library's other queues are on a broker.
+        The queues that have moved to sqlqueue, if the library's others are still on a broker.
         """
 
     def describe(self) -> Mapping[str, Any] | None:
@@ -87,28 +87,28 @@ class Library(Protocol):
 
     def before_fork(self, process: Process, /) -> AbstractContextManager[object]:
         """
-        A context that sets up what forked children inherit. It is open around the worker's `serving`.
+        A context manager that sets up what forked children inherit. It encloses the worker's `serving`.
         """
 
     def serving(self, process: Process, /) -> AbstractContextManager[object]:
         """
-        A context that is open around all runs of a worker, a child process or a drain.
+        A context manager around all runs of a worker, a child process or a drain.
         """
 
     def claiming(self) -> AbstractContextManager[object]:
         """
-        A context that is open from when a worker has reached its database until it begins to shut down.
+        A context manager that is open from a worker's first contact with its database until shutdown begins.
         """
 
     def slot(self) -> AbstractContextManager[object]:
         """
-        A context that each slot's thread opens around all its runs.
+        A context manager around all runs of one slot's thread.
         """
 
 
 class TaskHooks(Protocol):
     """
-    What only a task's library can tell the tools of an operator.
+    Library-specific operations on a task, for operators' tools.
     """
 
     def locate_result(self, task_id: str | None, /) -> str:
@@ -118,12 +118,12 @@ class TaskHooks(Protocol):
 
     def encode(self, value: object, /) -> JSON:
         """
-        An argument in the library's JSON. It raises whatever the library does.
+        Encode an argument as the library's JSON. The library's errors propagate.
         """
 
     def after_change(self, message: dict[str, Any], /) -> dict[str, Any]:
         """
-        The rest of a message whose arguments have been changed.
+        Update the library's message after an operator has changed the task's arguments.
         """
 
 
@@ -210,7 +210,7 @@ class Task(Job[..., Any]):
     is_wrapped: bool = False
     """Application code runs between the message and the function."""
     is_repeated_after_crash: bool = True
-    """False if it is repeated when its worker dies, but not when only its own child process does."""
+    """False if the death of its child process alone is final, although that of its worker repeats it."""
 
     def __init__(
         self,
@@ -228,6 +228,6 @@ class Task(Job[..., Any]):
 
 def may_shift_arguments(job: Job[..., Any]) -> bool:
     """
-    Whether a wrapper may add or remove arguments between a message and the job's function.
+    Whether a wrapper may add or remove arguments before they reach the job's function.
     """
     return hasattr(job.function, "__wrapped__") or (isinstance(job, Task) and job.is_wrapped)

@@ -285,7 +285,7 @@ def with_shard(item: W, shard: str | None) -> W:
 
 def shards_in(*items: Workflow) -> set[str]:
     """
-    The shards that the jobs name.
+    The `shard` options of all jobs in these workflows.
     """
     return {job.options.shard for item in items for job in jobs_in(item) if job.options.shard is not None}
 
@@ -304,7 +304,7 @@ def starting(item: Workflow) -> Iterator[BoundJob]:
 
 def split(item: Workflow) -> tuple[BoundJob | Batch, str | None]:
     """
-    What can start at once, and the packed links that follow it.
+    A chain's first link and the rest as JSON. A job or batch has no rest.
     """
     if not isinstance(item, Chain):
         return item, None
@@ -320,14 +320,14 @@ STORED = tuple(option.name for option in fields(PushOptions) if option.name not 
 
 def pack(item: Workflow) -> str:
     """
-    Write a workflow as text. `unpack` reads it.
+    Serialize a job, chain or batch as JSON.
     """
     return json.dumps(_packed(item), separators=(",", ":"))
 
 
 def unpack(text: str) -> Workflow:
     """
-    Read what `pack` has written. The jobs have all options of their push, and no pusher.
+    Parse a stored job, chain or batch. Its jobs have all their push options, but no pusher.
 
     Raises:
         ArgumentError: the text was not written by `pack`.
@@ -340,7 +340,7 @@ def unpack(text: str) -> Workflow:
 
 def replace_payloads(text: str, change: Callable[[str, str], str]) -> str:
     """
-    Replace each payload in a packed workflow with `change(name, payload)`.
+    Replace each payload in a stored chain or batch with `change(name, payload)`.
 
     Everything else is kept, including fields that a newer release has added.
     """

@@ -52,7 +52,7 @@ MISUSE = (TypeError, OptionError, RuntimeError)
 
 def _checking_call(method: F) -> F:
     """
-    Treat a call with the wrong parameters, such as `context.sleep(60)`, like any other misuse of steps.
+    Decorate a step or wait method, so that a call with wrong parameters, such as `context.sleep(60)`, fails the job.
     """
 
     def refuse(owner: _StepMethods, error: TypeError) -> None:
@@ -78,7 +78,7 @@ def _checking_call(method: F) -> F:
 
 class _StepMethods:
     """
-    `step` and `step_async`, for a context with or without retries.
+    The methods that run a step, shared by `JobContext` and `RetryingSteps`.
     """
 
     __slots__ = ()
@@ -303,8 +303,8 @@ class JobContext(_StepMethods):
 
     def _shared_id(self, name: str) -> int | None:
         """
-        The id that all jobs of this call share. They can differ if a chunked handler has no context parameter but
-        calls `current_job()`. The error then makes the worker split the call.
+        The id in the field `name`, such as "batch", of all jobs of this run. If a chunked handler calls `current_job()`
+        and has no context parameter, the ids can differ. Then this raises, and the worker splits the chunk.
         """
         if self._job is None:
             return None
@@ -626,7 +626,7 @@ class _RefusingMisuse:
 
 def _runner(run: HandlerRun | None, method: str) -> StepRunner:
     """
-    Return what runs the steps of a run, if this method of the context may be called here.
+    Return a run's `StepRunner`, after checking that this JobContext method may be called here.
     """
     if run is None:
         return WithoutQueue()
@@ -693,7 +693,7 @@ _current: contextvars.ContextVar[JobContext | HandlerRun | None] = contextvars.C
 
 def context_of(run: HandlerRun) -> JobContext:
     """
-    Return what the handler can know about a run.
+    Build the JobContext of a run.
     """
     delivery = run.delivery
     return JobContext(
@@ -729,15 +729,14 @@ def current_run() -> HandlerRun | None:
 
 def run_of(context: JobContext) -> HandlerRun | None:
     """
-    Return the internal state of the run that a context belongs to. None if the job was called directly, without a
-    worker.
+    The internal state of a context's run. None if the job was called directly, without a worker.
     """
     return context._job  # noqa: SLF001  # hidden from users, not from this module
 
 
 def make_current(context: JobContext | HandlerRun) -> None:
     """
-    Make `context` the current job, for the rest of a copy of the context variables that is thrown away after the run.
-    A HandlerRun gets its context only if some code asks for it.
+    Set what `current_job()` returns. It is never reset, as each run has its own copy of the context variables. For a
+    HandlerRun, the JobContext is built on demand.
     """
     _current.set(context)

@@ -27,7 +27,7 @@ def halt(run: HandlerRun, cause: Exception) -> NoReturn:
 
 def fail_job(run: HandlerRun, cause: Exception) -> NoReturn:
     """
-    Halt the handler for a mistake that no retry can cure. Neither it nor middleware can catch that.
+    Halt the handler for a mistake that no retry can cure. The job fails, whatever catches the halt.
     """
     note_mistake(run, cause)
     raise Halted from None
@@ -35,7 +35,7 @@ def fail_job(run: HandlerRun, cause: Exception) -> NoReturn:
 
 def note_mistake(run: HandlerRun, cause: Exception) -> None:
     """
-    Like `fail_job`, but the handler is halted only at its next step.
+    Record an error that fails the job permanently. The handler is halted only at its next step.
     """
     if not run.is_halt_final:
         run.halted_by = cause

@@ -29,12 +29,12 @@ T = TypeVar("T")
 
 class Store(Protocol):
     """
-    Short transactions beside the handler's.
+    Runs short transactions on the queue's tables, separate from the handler's own.
     """
 
     def read(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
         """
-        Run `operation(connection, tables)` in a transaction that reads. With `autocommit` its statements need none.
+        Run `operation(connection, tables)` to read, in a transaction unless `autocommit` waives that.
         """
 
     def write(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
@@ -94,13 +94,13 @@ class Host(Protocol):
 
     def report_state(self) -> None:
         """
-        Called before a step that a child process may not survive.
+        In a child process, send the run's state to the worker, before an operation that it may not survive.
         """
         return
 
     def postpone_kill(self, seconds: float) -> None:
         """
-        Called when a handler has ended after its timeout, and a child process needs this long to report that.
+        Ask the worker not to kill this child process for `seconds`, so that it can report its handler's timeout.
         """
         return
 
@@ -116,11 +116,11 @@ class HandlerRun:
     members: Sequence[HeldJob] = ()
     """The jobs whose items a chunked handler gets, `held` first."""
     item_outcomes: Mapping[int, Outcome] | None = None
-    """What that handler has said about single items."""
+    """The outcomes that a chunked handler has returned, by item index."""
     arguments: dict[str, Any] | None = field(default=None, repr=False)
     """The restored arguments, until the run has ended."""
     signature: Signature | None = None
-    """Supplies the defaults of arguments that were left out. None for a chunked handler."""
+    """Supplies the defaults of omitted arguments. None for a chunked handler."""
     is_sensitive: bool = False
     """An error may quote a `Sensitive` argument of the job or of a step."""
     layers: Sequence[object] = ()
@@ -194,7 +194,7 @@ class HandlerRun:
 
     def note_lost_seen(self) -> None:
         """
-        Note that the calling code has been told that the lease is lost.
+        Record that the handler, or its current step, has seen that the lease is lost.
         """
         step = current_step.get()
         if step is not None and step.run is self and step.is_running:
@@ -205,7 +205,7 @@ class HandlerRun:
 
     def complete_arguments(self) -> dict[str, Any]:
         """
-        Return a copy of the arguments, with defaults for those that were left out.
+        A copy of the job's arguments, with defaults for omitted ones.
         """
         arguments = self.arguments
         if arguments is None:
@@ -214,7 +214,7 @@ class HandlerRun:
 
     def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
         """
-        Wrap a call so that the timeout cannot interrupt it half-way, on a connection that the worker uses next.
+        Wrap a call so that the job's timeout cannot interrupt it, and spoil a connection that the worker reuses.
         """
         return call if self.watch is None else self.watch.shielded(call)
 

@@ -142,21 +142,21 @@ class HeldJob:
 
     def begin(self) -> bool:
         """
-        Note that its handler is called. Returns False if it must not be.
+        Record that the handler is about to be called. Returns False if the job was recalled, and must not run.
         """
         self.has_begun = True
         return not self.is_recalled
 
     def recall(self) -> bool:
         """
-        Make `begin` fail. Returns False if it is too late. Both write before they read, so at most one succeeds.
+        Prevent the handler's call. False if too late. This and `begin` write before reading, so at most one succeeds.
         """
         self.is_recalled = True
         return not self.has_begun
 
     def confirm(self, asked: float) -> None:
         """
-        Note a renewal that was sent at the time `asked`.
+        Record a successful renewal of the lease, sent at the time `asked`.
         """
         stays_lost = self.has_slot or self.delivery.lead is not None  # its row alone does not keep other jobs out
         if stays_lost and asked > self.confirmed + self.delivery.lease_seconds:
@@ -170,7 +170,7 @@ class HeldJob:
 
     def mark_lost(self, why: str) -> None:
         """
-        Note that another worker may have the job.
+        Mark the lease as lost: another worker may have the job.
         """
         if self.outcome is None and not self.lost:
             self.lost = True

@@ -119,7 +119,7 @@ def wrap(handler: CallNext, layers: Sequence[Layer], context: JobContext, *, is_
 
 def call_layer(layer: Layer, context: JobContext, handler: CallNext) -> Any:
     """
-    Call one middleware around the rest.
+    Call one middleware, with `handler` as its `call_next`.
     """
     _is_awaited.set(False)
     try:
@@ -131,7 +131,7 @@ def call_layer(layer: Layer, context: JobContext, handler: CallNext) -> Any:
 
 async def call_layer_async(layer: Layer, context: JobContext, handler: CallNext) -> Any:
     """
-    Await one middleware around the rest.
+    Await one middleware, with `handler` as its `call_next`.
     """
     _is_awaited.set(True)
     has_ended = False
@@ -172,7 +172,7 @@ class _CallNext:
 
 def raise_outcome(result: Any) -> Any:
     """
-    Return what a handler or a middleware has returned, or raise it if it is an outcome like `Release()`.
+    Return a handler's or middleware's result, or raise it if it is an outcome like `Release()`.
 
     Raises:
         TypeError: it is a coroutine or a generator, whose work would never be done.
@@ -191,9 +191,9 @@ def raise_outcome(result: Any) -> Any:
 
 def raise_grouped_outcome(error: BaseException) -> None:
     """
-    Raise the outcome that a TaskGroup has wrapped, unless the group holds anything else.
+    Raise the `Release`, `Retry`, `Fail` or `Discard` in an exception group, unless it holds anything else.
 
-    If it holds several outcomes of one kind, the one with the longest delay is raised.
+    Of several of one class, the longest delay wins.
     """
     if (outcome := _sole_outcome(error)) is not None:
         context = outcome.__context__

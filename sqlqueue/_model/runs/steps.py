@@ -1,5 +1,5 @@
 """
-Steps as a handler asks for them: their names, their functions, and what a context needs to run them.
+A handler's calls of steps and waits: their names, their functions, and the protocol that runs them.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Kind(StrEnum):
 
 class Child(Protocol):
     """
-    Stands for `BoundJob`, which cannot be imported here without a cycle.
+    A child job of a join: a `BoundJob`, which cannot be imported here without a cycle.
     """
 
     @property
@@ -86,7 +86,7 @@ class WaitRequest(NamedTuple):
 
 class RetryPolicy(NamedTuple):
     """
-    The arguments of `JobContext.retrying`.
+    How a failing step is retried, from `JobContext.retrying`.
     """
 
     max_attempts: int
@@ -106,7 +106,7 @@ class RetryPolicy(NamedTuple):
 
     def counts(self, error: BaseException) -> bool:
         """
-        Whether this is a failure of the step. Other errors concern the whole job.
+        Whether an error counts as a failure of the step, unlike a `Release` or timeout of the whole job.
         """
         return isinstance(error, Exception) and not isinstance(error, Release | Fail | Discard | JobTimeout)
 
@@ -133,7 +133,7 @@ def check_step_name(name: object, option: str = "name") -> str:
 
 def check_wait_time(time: object, option: str) -> float | datetime:
     """
-    Check when a wait should end. Returns a date unchanged, and a duration in seconds, of which a negative one is 0.
+    Check when a wait should end. Returns a date unchanged, or a duration in seconds, at least 0.
 
     Raises:
         OptionError: it is not valid.
@@ -222,7 +222,7 @@ class StepFunction:
     The function of a step with its arguments. Like a handler, it may take a context and a session first.
 
     Args:
-        run: identifies the run that it is part of. A test may run another job inside a step.
+        run: the run that the step belongs to. A test may run another job inside a step.
     """
 
     def __init__(
@@ -295,7 +295,7 @@ class StepRunner(Protocol):
 
 class WithoutQueue:
     """
-    The steps of a handler that was called directly. Nothing is stored, and sleeps and backoffs are skipped.
+    Runs the steps of a handler that was called directly. Nothing is stored, and sleeps and backoffs are skipped.
     """
 
     def step(self, name: str, function: StepFunction, /) -> Any:

@@ -72,12 +72,12 @@ class Listeners:
         **fields: Any,
     ) -> None:
         """
-        Make an event and call its listeners, in the order in which they were registered.
+        Make an event and call its listeners, in registration order.
 
         Errors of a listener are logged.
 
         Args:
-            delivery: what the event is about. Its fields are filled in, and so are those of a failure.
+            delivery: the job that the event is about. The event gets its fields, and those of `failure`.
         """
         listeners = self.kinds.get(kind)
         if not listeners:
@@ -144,13 +144,13 @@ class Listeners:
 
 class ShardListeners(Listeners):
     """
-    The listeners of a queue, for the events of one of its shards.
+    A view of a queue's listeners that adds a shard's name to each event.
     """
 
     __slots__ = ("_shard",)
 
     def __init__(self, listeners: Listeners, shard: str) -> None:
-        self.__dict__ = vars(listeners)  # shared, so that a listener that is added to one is added to all
+        self.__dict__ = vars(listeners)  # shared, so that all shards have the same listeners
         self._shard = shard
 
     def emit(self, kind: type[events.Event], delivery: Delivery | None = None, /, **fields: Any) -> None:
@@ -190,7 +190,7 @@ def complain(what: str, function: object, error: BaseException) -> None:
 
 def _leave_out_context(error: BaseException) -> None:
     """
-    Leave out the error that was being handled when the function was called. Python adds it to what is raised meanwhile.
+    Suppress `__context__` in a callback's error and its causes. It may be the error that the caller was handling.
     """
     link: BaseException | None = error
     with contextlib.suppress(BaseException):  # an application's exception may override any attribute

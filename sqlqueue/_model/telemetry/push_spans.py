@@ -1,5 +1,5 @@
 """
-Keeps the spans of a push open until its rows are written. They begin earlier, when its headers are filled in.
+Keeps the tracing spans of a push open from when its headers are filled in until its rows are written.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def is_pushing() -> bool:
 
 def with_spans(write: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """
-    Call a function that pushes, and then end the spans that it has begun.
+    Call a function that pushes, and then end the tracing spans that it began.
     """
     push = _Push()
     token = _current.set(push)

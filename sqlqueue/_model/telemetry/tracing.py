@@ -1,7 +1,7 @@
 """
 Where an error tracker hooks into pushes and runs.
 
-Its SDK is set up once for the process, so this is not a part of a queue.
+Its SDK is set up once per process, so this belongs to no queue.
 """
 
 from __future__ import annotations
@@ -52,17 +52,17 @@ class Tracer(Protocol):
 
     def untraced(self) -> AbstractContextManager[object]:
         """
-        Wrap the worker's own work, which belongs to no trace.
+        A context manager that keeps the worker's own work out of traces.
         """
 
     def run(self, delivery: Delivery, *, is_sensitive: bool) -> AbstractContextManager[Callable[[], object]]:
         """
-        Wrap one run. Yields a function that marks it as failed.
+        A context manager that traces one run. It yields a function that marks the run as failed.
         """
 
     def hide_values(self) -> None:
         """
-        Treat the rest of the current run as sensitive, in all of its tasks. It must not raise.
+        Treat the rest of the current run as sensitive, in all its asyncio tasks. Must not raise.
         """
 
     def hide_error(self, error: BaseException) -> None:
@@ -95,7 +95,7 @@ def untraced() -> Iterator[None]:
 
 class RunTrace:
     """
-    The trace of one run. It begins and ends in the same copy of the context variables.
+    The error tracker's trace of one run. Begin and end it in the same `contextvars.Context`.
 
     Nothing that the tracer raises reaches the caller.
     """
@@ -140,7 +140,7 @@ class RunTrace:
 
 def report_failure(job: Mapping[str, Any], outcome: Outcome) -> None:
     """
-    Report a failure that no run has reported: its process was killed, or it did not run at all.
+    Send the error tracker a failure that no run has reported, as the job's process was killed or it never ran.
     """
     if tracer is not None and outcome.failure is not None and not outcome.is_reported:
         with suppress(BaseException):

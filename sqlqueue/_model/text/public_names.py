@@ -15,14 +15,14 @@ PUBLIC_NAME = re.compile(rf"sqlqueue\.({OUTCOMES})", re.IGNORECASE)
 
 def with_public_names(text: str) -> str:
     """
-    Write `sqlqueue.Fail` and the like in an error's class, message or traceback.
+    Replace private class names in an error's text with public ones, such as `sqlqueue.Fail`.
     """
     return PRIVATE_NAME.sub(r"sqlqueue.\1", text)
 
 
 def stored_name(text: str) -> str:
     """
-    Translate a displayed class name for a search. Any other text stays as it is.
+    The stored form of a public class name such as `sqlqueue.Fail`, for a search. Other text is unchanged.
     """
     found = PUBLIC_NAME.fullmatch(text)
     return text if found is None else f"sqlqueue._outcomes.{found[1]}"

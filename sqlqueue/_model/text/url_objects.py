@@ -31,7 +31,7 @@ URLText: TypeAlias = str | ParsedURL | PydanticSecret | StarletteSecret
 
 def unwrap_url(value: Any) -> Any:
     """
-    The text of a URL object or a secret, with its password. Any other value is returned as it is.
+    The text of a URL object or a secret, with its password. Other values are unchanged.
     """
     if hasattr(type(value), "get_secret_value"):
         value = value.get_secret_value()

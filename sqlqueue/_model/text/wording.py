@@ -14,7 +14,7 @@ YEAR = 365.25 * DAY
 
 def type_name(value: object) -> str:
     """
-    The `class_name` of a value's type.
+    The name of a value's type, for messages.
     """
     return class_name(type(value))
 
@@ -58,7 +58,7 @@ def duration_text(seconds: float) -> str:
 
 def range_text(minimum: float, maximum: float) -> str:
     """
-    The limits of a duration in seconds: between 1 and 60 seconds, between 1 second and 100 years.
+    Describe a range of seconds: "between 1 and 60 seconds", "between 1 second and 100 years".
     """
     least = plain_number(minimum)
     if maximum <= DAY:
