@@ -64,7 +64,7 @@ def load_cursor(run: HandlerRun) -> None:
 
 def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     """
-    Store the cursor, with the writes of a transactional handler.
+    Store a checkpoint's cursor. A transactional handler's writes are committed with it.
 
     Raises:
         Halted: the handler must not go on.
@@ -100,7 +100,7 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
 
 def _warn_of_uncommitted_writes(run: HandlerRun) -> None:
     """
-    It is no error, because released programs may commit just after their checkpoints.
+    Warn once of a checkpoint with uncommitted writes. It is no error, as existing programs may commit just after it.
     """
     sessions = session_watcher.get()
     if isinstance(sessions, OwnSessions) and not run.has_early_checkpoint and sessions.has_uncommitted_writes():
@@ -110,7 +110,7 @@ def _warn_of_uncommitted_writes(run: HandlerRun) -> None:
 
 def _attempt_after(run: HandlerRun, cursor: str) -> int:
     """
-    The attempt that a dead worker has cost is given back when the next run gets further.
+    The attempt number to store with a checkpoint. One that a dead worker has cost is refunded if the cursor advances.
 
     A job that kills its worker at the same cursor every time still runs out of attempts.
     """

@@ -62,7 +62,7 @@ def run_chunk(
 
 def _into_calls(registry: Registry, jobs: Sequence[HeldJob], *, is_ordered: bool) -> Iterator[Sequence[HeldJob]]:
     """
-    Split a chunk into calls, no larger than earlier claims have narrowed it down to.
+    Split a chunk into handler calls, within the size that earlier failures have set for its items.
 
     A call has the context of its first job. So if any code gets that context, items are also split by headers and
     batch, or one could run under another's tenant. An item that cannot be decrypted gets a call of its own.
@@ -101,7 +101,7 @@ class _ChunkRun:
         self._failures_left = 0
         """How many more calls may fail before an outage is suspected."""
         self._held_up: set[Key] = set()
-        """Lines whose remaining jobs must not run."""
+        """Order keys whose remaining jobs must not run."""
 
     def resolve(self, jobs: Sequence[HeldJob]) -> None:
         if (error := self._try(jobs)) is not None:
@@ -109,7 +109,7 @@ class _ChunkRun:
 
     def _narrow(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
         """
-        Find the bad items of a call that has failed.
+        Find the bad items of a failed handler call by bisection.
         """
         runs = self._runs(jobs)
         if len(runs) <= 1:  # within one order key, the second half runs only if the first is done
@@ -134,8 +134,7 @@ class _ChunkRun:
 
     def _try(self, jobs: Sequence[HeldJob]) -> Outcome | None:
         """
-        Call the handler with those of the jobs that may run. Returns the outcome if it is not known which of several
-        has caused it.
+        Call the handler with the jobs that may run. Returns the outcome if it is unknown which item has caused it.
         """
         if not (members := self._runnable(jobs)):
             return None
@@ -166,7 +165,7 @@ class _ChunkRun:
 
     def _end_members(self, run: HandlerRun, outcome: Outcome) -> None:
         """
-        Give each job of a call its outcome.
+        Give each item of a handler call its outcome.
         """
         members = run.members
         if outcome.status is Status.DONE:
@@ -214,7 +213,7 @@ class _ChunkRun:
 
     def _runs(self, jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
         """
-        The jobs that may run, in groups that are independent of each other.
+        The jobs that may run, grouped by order key. A job without one is a group of its own.
         """
         runs: dict[Hashable, list[HeldJob]] = {}
         for job in self._runnable(jobs):

@@ -61,7 +61,7 @@ class Origin(Enum):
 
 class Raised(NamedTuple):
     """
-    A call that has not completed its job.
+    The error of a handler call that has not completed its job, with what is needed to judge it.
     """
 
     error: BaseException
@@ -78,7 +78,7 @@ class Raised(NamedTuple):
 
 def deciding_error(run: HandlerRun, error: BaseException | None) -> BaseException | None:
     """
-    Choose between the error of a call and the reason for which a checkpoint or a step has halted it.
+    The error that decides a run's outcome: the one raised, or the reason why a checkpoint or step has halted it.
     """
     # Such a halt has left work undone, so it counts even if middleware has swallowed or wrapped it.
     if run.is_halt_final or isinstance(run.halted_by, Release | NotStarted):
@@ -114,7 +114,7 @@ def ending_after_loss(
 
 def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcome:
     """
-    Decide what becomes of the jobs of a call. Only a chunk has several.
+    Decide the outcome for the jobs of a handler call that has raised. Only a chunk has several.
 
     If it is not known which of them is at fault, the outcome is what the first would get alone.
     """
@@ -173,7 +173,7 @@ def _failure_of(raised: Raised, reason: Reason) -> Failure:
 
 def _with_steps(failure: Failure, names: Sequence[str]) -> Failure:
     """
-    Name the step before the message, because lists and log lines show only its beginning.
+    Put the failed step's name before the failure's message, as lists and log lines show only the beginning.
     """
     others = f" and {len(names) - 1:,} more" if len(names) > 1 else ""
     place = f"in the step {names[0]!r}{others}"

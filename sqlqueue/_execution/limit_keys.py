@@ -27,7 +27,7 @@ KEY_FUNCTIONS_SECONDS = 0.5  # key functions are the application's, and the clai
 
 class _NoHost(Host):
     """
-    The host in the context that a key function reads. The job is not running yet.
+    A dummy host for the job context that a limit's key function gets at the claim, before the job runs.
     """
 
 
@@ -35,7 +35,7 @@ def find_limits(
     registry: Registry, deliveries: Sequence[Delivery], clock: Callable[[], float] = time.monotonic
 ) -> None:
     """
-    Set `limits` of each job. A limit that is left out here is checked when the job starts.
+    Compute each delivery's concurrency `limits`. One that is left out is checked when the job starts.
     """
     layers = {}
     for name, queue in {(job.name, job.queue) for job in deliveries}:

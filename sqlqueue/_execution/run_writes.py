@@ -53,7 +53,7 @@ def halt_if_stopping(run: HandlerRun) -> None:
 
 def raise_if_halted(run: HandlerRun, error: BaseException) -> None:
     """
-    Replace Halted by its cause, which middleware and the worker understand. A TaskGroup may have wrapped it.
+    If the error is or wraps `Halted`, as from a TaskGroup, raise the halt's cause for middleware and the worker.
     """
     if run.halted_by is not None and any(type(link) is Halted for link in chain(error)):
         if run.is_halt_final:  # show the handler's line
@@ -90,7 +90,7 @@ def update_own_row(
     new_headers: Mapping[str, str] | None,
 ) -> None:
     """
-    Change the row of the job, which locks it.
+    Update the running job's row, and thereby lock it.
 
     Raises:
         StaleDelivery: this run no longer holds the job. The caller has to roll back.

@@ -1,5 +1,5 @@
 """
-From one delivery to one outcome, in three steps:
+From one delivery to one outcome, in three stages:
 
 1. Prepare: find the job, restore its arguments, and wrap its handler in middleware (`handler_call.py`).
 2. Call it. If it returns, the job is done.
@@ -92,7 +92,7 @@ async def run_delivery_async(
     caught: Callable[[BaseException], None] | None = None,
 ) -> None:
     """
-    `run_delivery` for an async job, in a task of its own.
+    Run the async handler of a delivery, in an asyncio task of its own.
 
     Args:
         ended: called with the outcome. The result of the task may be lost if the handler has cancelled it.
@@ -135,7 +135,7 @@ def _conclude(
     is_cut_off: bool = False,
 ) -> Outcome:
     """
-    Judge a call that has ended, and pass its error on to `caught`, the tracer and the log.
+    Decide the outcome of a handler call, and pass its error on to `caught`, the tracer and the log.
     """
     result = call.close(error, is_cut_off=is_cut_off)
     if isinstance(result, Outcome):

@@ -19,7 +19,7 @@ __all__ = ["Patience"]
 
 class Patience:
     """
-    Lasts for one lease, which starts over for as long as the run's worker cannot renew that lease either.
+    How long a run retries a write: one lease's length, restarted while its worker cannot renew the lease either.
 
     So it outlasts every outage that the worker does, but not an error that the write itself causes, as by its size.
     """
@@ -33,7 +33,7 @@ class Patience:
 
     def seconds_left(self, error: Exception) -> float:
         """
-        Note the database's error for a try. Returns for how long to go on, 0 or less to give up.
+        Note the error of a failed write. Returns the seconds left for retries, 0 or less to give up.
         """
         now = time.monotonic()
         kind = kind_of(error)
@@ -49,7 +49,7 @@ class Patience:
 
     def _expects_renewals(self, error: Exception) -> bool:
         """
-        The handler's own lock on its row, or on all of SQLite, stops renewals without any outage.
+        Whether the lease would be renewed but for an outage. Not so while the handler locks its row, or all of SQLite.
         """
         is_locked = self._held.has_lock() or is_busy_database(error)
         return self._has_worker and not is_locked and self._held.lost_because != CANCELLED

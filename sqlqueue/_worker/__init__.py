@@ -1,7 +1,7 @@
 """
 The worker: claims for its free slots, runs jobs, renews their leases, and settles them in groups.
 
-`policy/` decides, the parts in `services.py` carry that out one step at a time, and `supervisor.py` gives each of them
+`policy/` decides, the parts in `services.py` carry that out one pass at a time, and `supervisor.py` gives each of them
 a thread.
 """
 

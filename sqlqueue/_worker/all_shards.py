@@ -27,9 +27,9 @@ __all__ = ["AllShards"]
 
 class AllShards:
     """
-    Stands in for a `Supervisor`. The workers share only the event loop, so that the lifespan is opened once.
+    Runs a `Supervisor` for each shard, and acts as one. They share only the event loop, so the lifespan opens once.
 
-    A worker whose shard is empty or unusable stops alone. Any other stop, such as a limit or a restart, stops them all.
+    A worker whose shard is empty or unusable stops alone. Any other stop, as by `max_jobs` or a restart, stops all.
     """
 
     def __init__(

@@ -16,17 +16,17 @@ HELD_UP = "its thread is held up, probably by a log handler or a listener"
 
 class BlockedThreads:
     """
-    Times what the threads do. Any thread may ask for the results.
+    Measures how long each thread of a worker has been busy outside the database. Any thread may read the results.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._busy: dict[int, tuple[str, float]] = {}
-        """By thread: its duty, and since when it has been at it without the database. Infinite during a statement."""
+        """By thread: its activity, and since when it has been outside the database. Infinite during a statement."""
 
     def timed(self, duty: str, step: Callable[[float], float]) -> Callable[[float], float]:
         """
-        Wrap the step of a loop.
+        Wrap a service's `step` method so that each call is timed.
         """
 
         def timed_step(now: float) -> float:
@@ -42,7 +42,7 @@ class BlockedThreads:
     @contextmanager
     def timing(self, duty: str) -> Iterator[None]:
         """
-        Time a block in a thread that has no timed step.
+        Time a block in a thread that `timed` does not cover.
         """
         thread = threading.get_ident()
         self._busy[thread] = duty, self._clock()
@@ -61,14 +61,14 @@ class BlockedThreads:
 
     def seconds_of(self, duty: str) -> float:
         """
-        For how long a duty, such as claiming or renewing, has been held up. Usually 0, or very little.
+        For how many seconds an activity, such as "claim", has been held up outside the database. Usually near 0.
         """
         now = self._clock()
         return max([0.0, *[now - since for name, since in list(self._busy.values()) if name == duty]])
 
     def longer_than(self, seconds: float) -> str | None:
         """
-        Say which duty has been held up for this long, if any.
+        A message that names an activity, such as "claim", that has been held up for this long, or None.
         """
         long_ago = self._clock() - seconds
         duties = [duty for duty, since in list(self._busy.values()) if since < long_ago]

@@ -15,7 +15,7 @@ __all__ = ["DatabaseFile"]
 
 class DatabaseFile:
     """
-    The file that a worker has started on. A database server has none.
+    The SQLite file that a worker has started on. A database server has none.
     """
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class DatabaseFile:
     @property
     def problem(self) -> str | None:
         """
-        What has happened to the file, or None if it is still in its place.
+        An error message if the SQLite file has been deleted or replaced, or else None.
         """
         if self._found is None:
             return None

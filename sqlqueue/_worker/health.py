@@ -1,5 +1,5 @@
 """
-What a worker answers to the probes of its supervisor.
+A worker's state for readiness and liveness probes.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ __all__ = ["STARTING", "Health"]
 
 class Health(NamedTuple):
     """
-    Each field is a reason, or None if all is well. Anybody may read them, so they never quote an error or a URL.
+    Why a worker is not ready or not live, or None if it is. Anybody may read this, so it quotes no error or URL.
     """
 
     not_ready: str | None = None

@@ -38,7 +38,7 @@ Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]
 
 class OutdatedTables(UnusableDatabase):
     """
-    The tables can be used after a migration.
+    The queue's tables are missing or too old, and need a migration.
     """
 
 
@@ -55,8 +55,8 @@ class _Failure(NamedTuple):
 
 class OutageMonitor:
     """
-    Knows for each duty of a worker whether the database answers, so that the success of one does not hide the failure
-    of another. Gives up when none has succeeded for too long.
+    Tracks database failures for each activity of a worker (claim, renew, settle, ...), so that the success of one does
+    not hide the failure of another. Gives up when none has succeeded for too long.
 
     Args:
         waits_for_tables: at the start, missing tables count as an outage.
@@ -69,7 +69,7 @@ class OutageMonitor:
         self.patience = patience
         """Seconds that the database may be unreachable before the worker stops. Infinite for an embedded worker."""
         self.lacks_connections = False
-        """The worker or a job could not connect. The listener resets it."""
+        """The worker or a job could not connect. `ChangeListener` resets it."""
         self.has_failed = False
         """At some time a statement or a check has failed."""
         self._failing_since: float | None = None
@@ -83,7 +83,7 @@ class OutageMonitor:
     @contextmanager
     def asking(self, duty: Duty) -> Iterator[None]:
         """
-        Wrap a duty's database calls. A block that ends without an error counts as an answer from the database.
+        Wrap the database calls of one activity, such as "claim", and record whether they succeed.
         """
         began = self._clock()
         failure = self._failures.get(duty)
@@ -139,7 +139,7 @@ class OutageMonitor:
     @property
     def lasting(self) -> str | None:
         """
-        What has kept the worker from one of its duties for so long that it is not healthy.
+        What has blocked an activity, such as claiming, for so long that the worker is not healthy, or None.
         """
         problems = [(failure.since, duty, failure.reason) for duty, failure in self._current_failures().items()]
         problems += [(began, duty, NO_ANSWER) for duty, began in list(self._asking.values())]
@@ -198,9 +198,9 @@ class OutageMonitor:
 
     def check(self) -> None:
         """
-        Log lasting trouble, and check whether threads have been waiting for an answer for too long.
+        Log lasting trouble, and check whether threads have been waiting too long for the database.
 
-        Sends nothing to the database.
+        Sends no statement.
 
         Raises:
             UnusableDatabase: no thread has had an answer for too long.

@@ -50,7 +50,7 @@ class RunningJobs:
 
     def remind_of_wait(self, reason: str) -> None:
         """
-        Log `describe_wait` at intervals. Otherwise a stopping worker would look as if it ignored its queues.
+        Log at intervals which jobs a stopping worker waits for, or it would seem to ignore its queues.
         """
         now = time.monotonic()
         self._remind_at = self._remind_at or now + FIRST_REMINDER
@@ -61,7 +61,7 @@ class RunningJobs:
 
     def log_stacks(self) -> None:
         """
-        Log a line for each job or chunk. It waits for the answers of child processes.
+        Log the stack of each running job or chunk. It waits for child processes to send theirs.
         """
         jobs = [held for held in self.all() if held.delivery.chunk in (None, held.delivery.id)]
         if not jobs:

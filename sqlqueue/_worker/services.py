@@ -198,8 +198,8 @@ class Services:
 
     def _make_loops(self, environment: Environment, chores: list[Task]) -> None:
         """
-        There are four loops: a pause must take effect within two seconds, and a schedule and a heartbeat on time.
-        Maintenance can wait for a lock.
+        Create four periodic loops. Maintenance may wait for a lock, so steering, schedules and the heartbeat have their
+        own: a pause must take effect within two seconds, and the other two must be on time.
         """
         # An idle worker seldom claims, and its heartbeat may be the only write that meets an outage.
         watched = self._grace.watching(ends_outage=False)
@@ -255,7 +255,7 @@ class Services:
 
     def register(self) -> None:
         """
-        Write the worker's row, and give the other workers a grace unless this one is only there to empty its queues.
+        Write the worker's row. If there are other workers, begin a grace, unless `stop_when_empty` is set.
         """
         self.heartbeat.attempt("register", self._row.register)
         if not (self._settings.stop_when_empty or self._row.is_alone):
@@ -264,7 +264,7 @@ class Services:
     @contextlib.contextmanager
     def claiming(self) -> Iterator[None]:
         """
-        Step the claimer inside this block, while `is_claiming`.
+        Set up and tear down claiming. Inside this block, call `claimer.step` while `is_claiming`.
         """
         settings = self._settings
         pushes = self._parts.pusher.local_wakeups
@@ -318,14 +318,14 @@ class Services:
 
     def deregister(self) -> None:
         """
-        Write the remaining statistics and delete the worker's row. Call it after the last step of `heartbeat`.
+        Write the remaining statistics and delete the worker's row. Call it after the last pass of `heartbeat`.
         """
         self.heartbeat.attempt("history", self.chores.write_history)
         self.heartbeat.attempt("deregister", self._row.deregister)
 
     def sweep(self, until: float) -> None:
         """
-        Delete what has expired. A worker that lives for seconds seldom gets a time slice for these tasks.
+        Run all sweeps now, because a worker that lives for seconds seldom gets a time slice for them.
         """
         sweeps = deque(self.chores.sweeps())
         while sweeps and time.monotonic() < until:
@@ -336,6 +336,6 @@ class Services:
 
     def withdraw_schedules(self) -> None:
         """
-        Withdraw the worker's rules after the last step of `scheduling`. If this fails, they expire by themselves.
+        Withdraw the worker's schedules after the last pass of `scheduling`. If this fails, they expire anyway.
         """
         self.scheduling.attempt("schedules", self.scheduler.withdraw)

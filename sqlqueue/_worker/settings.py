@@ -1,5 +1,5 @@
 """
-What the services of a worker know about it.
+The settings and environment that a worker's services share.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Hosting(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Settings:
     """
-    The options of a `Worker` at the start of a run.
+    The options of a `Worker`, frozen when it starts.
     """
 
     name: str

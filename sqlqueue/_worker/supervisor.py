@@ -126,7 +126,7 @@ class Supervisor:
     @property
     def health(self) -> Health:
         """
-        The answers to probes. Any thread may read them, and nothing is sent to the database.
+        The state for readiness and liveness probes. Any thread may read it, and no statement is sent.
         """
         outages = self.services.outages
         # In an outage a loop may hang in a statement that is not one of its duties.
@@ -196,7 +196,7 @@ class Supervisor:
 
     def show_stacks(self) -> None:
         """
-        Log where each running job is. That is done in a thread of its own, as it waits for child processes.
+        Log the stack of each running job, in a new thread, because that waits for child processes.
         """
         self._thread("stacks", self._jobs.log_stacks).start()
 
@@ -227,7 +227,7 @@ class Supervisor:
             self._stuck.add(held)
             self.stop(f"job {delivery.id} ({delivery.name}) is stuck")
 
-    # --- the threads: each only steps and sleeps
+    # --- the threads: each only calls `step` and sleeps
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
         @untraced()

@@ -1,5 +1,5 @@
 """
-Wakes a service before its next step is due.
+Wakes a service before its next pass is due.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ __all__ = ["SocketWakeup", "Wakeup"]
 
 class Wakeup:
     """
-    A flag that any thread may set, and that its service clears at the start of a step.
+    A flag that any thread may set to wake a service, which clears it at the start of a pass.
     """
 
     is_set = False

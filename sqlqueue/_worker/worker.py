@@ -51,7 +51,7 @@ LONGEST_POLL = 86_400.0
 
 class _Run:
     """
-    One run of a worker, as other threads see it.
+    A worker from one start to its stop, as other threads see it.
     """
 
     def __init__(self, supervisor: Supervisor | AllShards, host: asyncio.Task[None] | None) -> None:
@@ -392,7 +392,7 @@ class Worker:
 
 def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
     """
-    Act as on a signal, or with `abort` as on a second one. Returns False if the worker is not running.
+    Stop a worker as a signal does. `abort`, like a second one, hands back running jobs. False if it is not running.
     """
     if (run := worker._running) is not None:  # noqa: SLF001  # hidden from users, not from this module
         run.supervisor.stop(reason, abort)
@@ -401,7 +401,7 @@ def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
 
 def health_of(worker: Worker) -> Health:
     """
-    The answers to probes, for a worker of one database.
+    The state for readiness and liveness probes, of a worker without shards.
     """
     run = worker._running  # noqa: SLF001  # as above
     if run is None:
@@ -435,7 +435,7 @@ def set_hosting(worker: Worker, hosting: Hosting) -> None:
 
 def wait_for_tables(worker: Worker) -> None:
     """
-    Let `wait_for_database` apply to missing tables too, as a command does that may start before the migration.
+    Let `wait_for_database` apply to missing tables too, for a command that may start before the migration.
     """
     worker._waits_for_tables = True  # noqa: SLF001  # as above
 

@@ -89,7 +89,7 @@ async def _resolve(result: Future[Any], call: CallNext) -> None:
 
 def _cancel_unresolved(result: Future[Any]) -> None:
     """
-    Resolve the result of a task that was cancelled before it started.
+    Set CancelledError on the future of an asyncio task that was cancelled before it started.
     """
     if not result.done():
         result.set_exception(asyncio.CancelledError())

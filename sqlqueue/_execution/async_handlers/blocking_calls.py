@@ -39,7 +39,7 @@ class BlockingCalls:
 
     async def run(self, call: Callable[[], T], *, on_cancel: Callable[[], object] = lambda: None) -> T:
         """
-        Make a call with a copy of the current context variables.
+        Await a blocking call in another thread, with a copy of the context variables.
 
         A task that is cancelled meanwhile still waits for the end of the call, which is never left half done.
         `on_cancel` can hurry it.
@@ -84,7 +84,7 @@ class BlockingCalls:
 
     def serve(self) -> None:
         """
-        Make the calls that are asked for, in this thread, until `close`.
+        Make the calls that coroutines pass to `run`, in this thread, until `close`.
         """
         while (call := self._calls.get()) is not None:
             call()

@@ -1,5 +1,5 @@
 """
-Lets a task that anyio has cancelled wait for work that must not be left half done.
+Lets an asyncio task that anyio has cancelled wait for work that must not be left half done.
 """
 
 from __future__ import annotations

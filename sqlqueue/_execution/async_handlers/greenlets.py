@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 class _GreenletCalls:
     """
-    A `BlockingCaller` for calls that block only on an async connection, and so need no thread.
+    Makes blocking calls in a greenlet. They block only on an async connection, and so need no thread.
     """
 
     def run(self, call: Callable[[], T], /) -> Awaitable[T]:

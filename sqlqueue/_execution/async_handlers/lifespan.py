@@ -22,7 +22,7 @@ LifespanFactory: TypeAlias = Callable[[], contextlib.AbstractAsyncContextManager
 
 class Lifespan:
     """
-    Opens the lifespan for the first job that asks, on that job's loop.
+    Opens the queue's lifespan, an async context manager, for the first async job, on that job's event loop.
     """
 
     def __init__(self, factory: LifespanFactory | None) -> None:
@@ -60,7 +60,7 @@ class Lifespan:
 
 async def _hold(factory: LifespanFactory, opened: asyncio.Future[None]) -> None:
     """
-    Keep the lifespan open until this task is cancelled.
+    Keep the queue's lifespan open until this asyncio task is cancelled.
 
     It is opened and closed in the same task, as some libraries need that.
     """

@@ -30,7 +30,7 @@ _wrapping = threading.Lock()
 
 def use_separate_pools() -> None:
     """
-    From now on, give each event loop of this thread its own copies of the pools.
+    From now on, give each event loop of this thread its own copies of SQLAlchemy's async pools.
     """
     with _wrapping:
         wrap_async_pools(_redirected)
@@ -43,7 +43,7 @@ def has_separate_pools() -> bool:
 
 class LoopPools:
     """
-    The copies of pools that one loop uses.
+    The copies of connection pools that one event loop uses.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class LoopPools:
 
     def forget(self) -> list[Pool]:
         """
-        Detach the copies from their originals, and return them.
+        Detach this loop's copies of pools from the originals, and return them.
         """
         return [copies_of(pool).pop(self) for pool in list(self._originals) if self in copies_of(pool)]
 

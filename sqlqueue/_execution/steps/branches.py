@@ -69,7 +69,7 @@ class _Waiter(NamedTuple):
 
 class Branches:
     """
-    The tasks of one run that call steps.
+    Coordinates the asyncio tasks of one run that call steps.
     """
 
     def __init__(self, run: HandlerRun, warnings: JobWarnings) -> None:
@@ -110,7 +110,7 @@ class Branches:
 
     def enter(self) -> int:
         """
-        Note the calling task. Returns a number that orders this call among the others.
+        Note that the current asyncio task calls a step or wait. Returns that call's sequence number.
         """
         task = asyncio.current_task()
         if task is not None and self.is_in_branch:
@@ -125,7 +125,7 @@ class Branches:
     @property
     def is_in_branch(self) -> bool:
         """
-        False in the handler's own task, and in middleware before or after the handler.
+        Whether the caller is a branch: not the handler's own asyncio task, nor middleware around the handler.
         """
         task = asyncio.current_task()
         return task in self._branches or self._run.task not in (None, task)
@@ -133,7 +133,7 @@ class Branches:
     @property
     def is_failing(self) -> bool:
         """
-        Whether an error explains a cancellation, as in a TaskGroup. Unlike a timeout, it comes again in a replay.
+        Whether an error explains a step's cancellation, as in a TaskGroup. Unlike a timeout, that recurs in a replay.
         """
         if not self._raised_in:
             ended = [task for task in self._branches if task.done() and not task.cancelled()]
@@ -206,7 +206,7 @@ class Branches:
 
     async def close(self, error: BaseException | None) -> None:
         """
-        Wait for the steps in flight, and cancel the branches that wait. Raises an error that no handler could see.
+        Await the running steps, and cancel waiting branches. Raises a branch's error if the handler had returned.
         """
         if self._coordinator is None:
             return
@@ -297,7 +297,7 @@ class Branches:
 
     def _decide(self) -> float | None:
         """
-        Let the next tasks go on. Returns the seconds until the next decision, or None if that needs a change.
+        Let the next branches go on. Returns the seconds until the next decision, or None to wait for a change.
         """
         if self._replays:
             return self._replay_next()
@@ -315,7 +315,7 @@ class Branches:
 
     def _replay_next(self) -> float:
         """
-        Errors that were stored in a row are raised together, as they were the first time.
+        Let the next stored step replay. Consecutive stored errors are raised together, as they were at first.
         """
         is_error = self._replays[0].order in self._error_positions
         if self._has_replayed_error and not (is_error or self.in_flight):
@@ -359,7 +359,7 @@ class Branches:
 
     def _may_be_cleaning_up(self) -> bool:
         """
-        Whether an error may still be in an `except` or `finally` block, in its own task or on its way to the handler.
+        Whether an `except` or `finally` block may still be handling a step's error, in its branch or further up.
         """
         if self._has_returned:
             return False
@@ -370,7 +370,7 @@ class Branches:
 
     def _warn_if_overtaken(self) -> None:
         """
-        `gather` does not cancel the other tasks after an error, so their steps could follow a compensation.
+        Warn if `gather` has left branches running after a caught error, as their steps could follow a compensation.
         """
         has_died = any(task and task.done() and not task.cancelled() and task.exception() for task in self._raised_in)
         is_going_on = has_died and any(waiter.task is self._run.task for waiter in self._starts)
@@ -379,7 +379,7 @@ class Branches:
 
     def _suspend_if_idle(self) -> float | None:
         """
-        While other branches are at work, a short backoff or sleep ends without a suspension.
+        Suspend the job if no branch is at work. Until then, a short backoff or sleep ends without a suspension.
         """
         waits = [waiter.wait for waiter in self._waiting if waiter.wait is not None]
         was_idle = self._is_idle
@@ -403,7 +403,7 @@ class Branches:
 
     def _has_busy_task(self) -> bool:
         """
-        Whether a task may be on its way to a step.
+        Whether an asyncio task of the handler is busy, and may yet call a step.
         """
         waiting = [waiter.task for waiter in self._waiting]
         if self._busy is not None:  # first, because `tasks_of` reads the tasks of all jobs
@@ -414,7 +414,7 @@ class Branches:
 
     def _may_wait_longer(self) -> bool:
         """
-        Whether a busy task may delay the job's suspension any longer. If not, this warns.
+        Whether a busy asyncio task may still delay the job's suspension. If not, this warns.
         """
         has_time = self._run.watch is None or self._run.watch.due - time.monotonic() > 2 * PAUSE
         if has_time and _now() < self._changed_at + BUSY_LIMIT:

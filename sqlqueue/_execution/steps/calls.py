@@ -45,7 +45,7 @@ __all__ = ["StepCalls"]
 
 class StepCalls:
     """
-    The steps of one run that have a function.
+    Calls or replays the steps of one run, but not its waits.
     """
 
     def __init__(
@@ -135,7 +135,7 @@ class StepCalls:
 
     def _begin(self, step: Step, function: StepFunction) -> Step:
         """
-        Note which function a step calls. One that is being retried began with its first try.
+        Note which function a step calls. A retried step keeps the start time of its first try.
         """
         step = step._replace(called=checksum_of_function(function.function))
         backoff = self._retries.backoff_of(step.name)
@@ -230,7 +230,7 @@ class StepCalls:
 
     def _halt_if_stopped(self, function: StepFunction) -> None:
         """
-        A function that may have ended early because of `context.lost` is not recorded. Steps beside it still are.
+        Halt before recording a step that may have ended early because of `context.lost`. Other steps are recorded.
         """
         if function.saw_lost or self._run.saw_lost_outside_steps:
             halt(self._run, Release())
@@ -256,7 +256,7 @@ class StepCalls:
 
     def _run_in_session(self, step: Step, function: StepFunction, inputs: Inputs, call: Callable[[Any], Any]) -> Step:
         """
-        Commit the function's writes together with the record of its step.
+        Call a step's function with a session, and commit its writes with the step's record.
         """
         run = self._run
         sessions = sessions_of(run)
@@ -319,7 +319,7 @@ class StepCalls:
 
 class _StepTransaction:
     """
-    The `RunTransaction` of a step, which allows no checkpoints.
+    The transaction of a step that takes a session. A checkpoint in it fails the job.
     """
 
     blocking_calls: BlockingCaller | None = None

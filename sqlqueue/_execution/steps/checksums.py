@@ -73,7 +73,7 @@ class Inputs:
 
     def lack_changes_of(self, stored: int) -> bool:
         """
-        Whether the step has changed its inputs when it ran, and they are back at what they were before that.
+        Whether the step mutated its inputs when it first ran, and this replay lacks those changes.
         """
         return _checksum(self._given + self._captured) == stored - RANGE
 

@@ -1,5 +1,5 @@
 """
-The one connection of an async handler's steps.
+Limits an async handler's steps to one database connection.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class ConnectionLock:
 
     async def record(self, call: Callable[[], T]) -> T:
         """
-        `in_thread` for the record of an effect. A cancellation is raised only after it.
+        Store how a step has ended, in a thread and under the lock. A cancellation is raised only afterwards.
         """
         cancellation = None
         while True:

@@ -1,5 +1,5 @@
 """
-Warns when a run differs from the job's record. A deploy can cause that on purpose, so it is no error.
+Warns when a run differs from the job's stored steps. A deploy can cause that on purpose, so it is no error.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def warn_of_leftovers(
     run: HandlerRun, stored: Collection[Step], reached: Collection[tuple[Kind, str]], *, is_over: bool
 ) -> None:
     """
-    Name the stored steps that a run has not reached.
+    Warn of the stored steps that a run has not reached.
 
     Args:
         is_over: the job is ending. Otherwise it is being suspended.

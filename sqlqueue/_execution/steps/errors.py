@@ -26,7 +26,7 @@ ADVICE_WITHOUT_NAME = "the error of a step or wait is stored: see context.retryi
 
 class StepErrors:
     """
-    Stores the errors that the handler has caught, and knows those that another attempt would only repeat.
+    Stores the step errors that the handler has caught, and knows those that another attempt would only repeat.
     """
 
     def __init__(self, run: HandlerRun) -> None:
@@ -53,7 +53,7 @@ class StepErrors:
 
     def note_raised(self, name: str, error: BaseException) -> None:
         """
-        Note that the handler gets the error of this step now. It may have waited for other steps in flight.
+        Note that the handler gets the error of this step now. It may have waited for other running steps.
         """
         self._from_steps.append(error)
         if (store := self._unraised.pop(name, None)) is not None:
@@ -68,7 +68,7 @@ class StepErrors:
 
     def warn_if_cleaned_up(self, error: BaseException) -> None:
         """
-        Only the error of a step is stored. After any other, the next run may succeed although it was compensated for.
+        Warn if a step has cleaned up after an error that no step raised. That is not stored, so a retry may succeed.
         """
         if self._clean_up is None or issubclass(type(error), Fail | Discard):
             return
@@ -91,7 +91,7 @@ class StepErrors:
 
     def store_caught(self) -> None:
         """
-        Store the errors that were raised. Call it before any step that is not stored yet.
+        Store the step errors that the handler has caught. Call it before any step that is not stored yet.
         """
         while self._raised:
             self._raised[0]()

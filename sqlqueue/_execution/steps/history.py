@@ -125,14 +125,14 @@ class StepHistory:
 
     def begin_again(self, step: Step) -> None:
         """
-        After a retry from an earlier step, reorder a wait that was kept, so that it follows the repeated steps.
+        After `failed retry --from-step`, give a surviving wait a new start time, after the repeated steps.
         """
         started_at = self._next_start()
         self.write(partial(set_start, step=step._replace(started_at=started_at, checksum=None)))
 
     def _next_start(self) -> datetime:
         """
-        The start of a step that begins now, and after all others of the job.
+        The start time for a new step: now, but later than all other steps of the job.
         """
         self._last_start = max(self.database_time(), self._last_start + timedelta.resolution)
         return self._last_start
@@ -164,7 +164,7 @@ class StepHistory:
         """
         Store how a call of a step's function has ended.
 
-        The next run would repeat the call, so this outlasts an outage for as long as the worker does.
+        The next run would repeat the call, so this retries through an outage for as long as the worker does.
         """
         if self._run.host.store is not None:
             with self._halting():
@@ -173,7 +173,7 @@ class StepHistory:
 
     def record_in(self, connection: sa.Connection, tables: Tables, step: Step) -> None:
         """
-        Store a finished step in its own transaction. If that has locked the job, only `_lock_job` renews the lease.
+        Store a finished step in its function's transaction. If that has locked the job's row, also renew the lease.
 
         Raises:
             StaleDelivery: the job is not ours any more.
@@ -260,7 +260,7 @@ class StepHistory:
 
     def _attempt(self, finishes_step: bool) -> int:
         """
-        A finished step or a received value gives the job its attempts back. This run then counts as the first.
+        The attempt number to store. A finished step or a received value resets it to 1, except after a start mark.
         """
         return 1 if finishes_step and not self._run.delivery.is_marked else self._run.delivery.attempt
 

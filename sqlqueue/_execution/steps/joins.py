@@ -42,7 +42,7 @@ MAX_CHILDREN = 10_000
 
 class Joins:
     """
-    The joins of one run.
+    Pushes and collects the child jobs of one run's joins.
     """
 
     def __init__(

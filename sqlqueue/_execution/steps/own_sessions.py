@@ -70,7 +70,7 @@ class OpenWrite:
 
     def close(self, *, is_async: bool) -> None:
         """
-        Stop following. A scoped session that is still open is rolled back, or its thread's next job would commit it.
+        Stop following the transaction. In a plain handler, roll it back if open, or the thread's next job commits it.
         """
         for event, listener in self._listeners.items():
             sa.event.remove(self._owner, event, listener)
@@ -146,7 +146,7 @@ class OwnSessions:
 
     def _adopt(self, value: object) -> None:
         """
-        Add a session that has begun unnoticed.
+        Track a session whose transaction has begun unnoticed.
         """
         with suppress(LookupError, RuntimeError, sa.exc.SQLAlchemyError):  # it has no scope here, or several binds
             session = sync_session(value)
@@ -160,7 +160,7 @@ class OwnSessions:
 
     def has_uncommitted_writes(self) -> bool:
         """
-        Whether any of them has a write that is not committed. Statements are watched only from the first call on.
+        Whether a tracked session or connection has an uncommitted write. Statements are watched from the first call on.
         """
         self._watches_all_writes = True
         self._listen_to_all()
@@ -228,14 +228,14 @@ class OwnSessions:
 
     def _known(self) -> dict[Owner, _Origin]:
         """
-        A copy of the origins. The threads of a step may add some at any time, and only `keyrefs` is atomic.
+        A snapshot of the tracked sessions and connections. A step's threads may add some, and only `keyrefs` is atomic.
         """
         owners = [reference() for reference in self._origins.keyrefs()]
         return {owner: self._origins[owner] for owner in owners if owner is not None}
 
     def _owner_of(self, connection: sa.Connection) -> Owner | None:
         """
-        Whose commit ends a write on this connection. The sessions of a test share one, and the newest is meant.
+        The session or connection that commits this connection's writes. Of a test's sessions sharing it, the newest.
         """
         users = [owner for owner, origin in self._known().items() if connection in origin.connections]
         active = [owner for owner in users if owner.in_transaction()]

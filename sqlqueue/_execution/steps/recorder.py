@@ -39,7 +39,7 @@ class _Entry:
 
 class StepRecorder:
     """
-    While one thread writes, further steps wait. Then one of their threads writes for all of them.
+    Stores finished steps in groups. While one thread writes, others wait, and then one of them writes for all.
     """
 
     def __init__(self) -> None:

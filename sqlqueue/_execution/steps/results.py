@@ -29,7 +29,7 @@ PLAIN = (type(None), bool, int, str)
 
 class StepResults:
     """
-    Encodes and restores results. One that does not fit fails the job.
+    Encodes and restores step results. One that does not fit its annotation fails the job.
     """
 
     def __init__(self, history: StepHistory, errors: StepErrors) -> None:

@@ -37,7 +37,7 @@ class StepRetries:
 
     def end_backoff(self, backoff: Step) -> None:
         """
-        Store that the next try begins.
+        Store that a step's backoff is over, and its next try begins.
 
         Raises:
             StillWaiting: it is not due yet.
@@ -49,7 +49,7 @@ class StepRetries:
 
     def count_failure(self, step: Step, policy: RetryPolicy, error: Exception) -> Step:
         """
-        Store that a try has failed. Returns the step's backoff.
+        Store that a try of a step has failed. Returns the step's backoff row.
         """
         earlier = self.backoff_of(step.name)
         failures = 1 if earlier is None else failures_in(earlier) + 1

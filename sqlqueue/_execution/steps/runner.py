@@ -46,7 +46,7 @@ USE_ANOTHER_NAME = "give each step its own, as in f'page {number}', or use conte
 
 class RunSteps:
     """
-    The `StepRunner` of a run in a worker or in the testing kit.
+    Performs the steps and waits of one run, in a worker or in the testing kit.
     """
 
     def __init__(
@@ -265,7 +265,7 @@ class RunSteps:
 
     async def end_branches(self, error: BaseException | None) -> None:
         """
-        Wait for the steps that an async handler has left in flight.
+        Wait for the steps that an async handler has left running.
         """
         if self._branches is not None:
             await self._branches.close(error)
@@ -279,7 +279,7 @@ class RunSteps:
 
     def handler_ended(self, error: BaseException | None) -> None:
         """
-        Compare the run with the job's record, and judge the error that has escaped the handler, if any.
+        Compare the run with the stored steps, and judge the error that has escaped the handler, if any.
         """
         run = self._run
         if not (run.is_async or run.timed_out) and self._in_thread.acquire(timeout=run.delivery.lease_seconds):
@@ -304,7 +304,7 @@ class RunSteps:
 
     def close(self) -> None:
         """
-        Call it after the last middleware. It blocks if the run `has_uncommitted_steps`.
+        After the last middleware, record the steps held back for a commit, or fail the job. Blocks if there are any.
         """
         with suppress(Halted):  # the run knows the cause
             self._uncommitted.close()

@@ -1,5 +1,5 @@
 """
-Runs each of several steps in a task of its own, so that cancelling its caller does not cut it off.
+Runs each concurrent step in its own asyncio task, so that cancelling its caller does not cut it off.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ CHECK_INTERVAL = 0.25
 
 class StepTasks:
     """
-    The tasks in which the steps of one run are under way.
+    The asyncio tasks that execute the steps of one run.
     """
 
     def __init__(self, run: HandlerRun) -> None:
@@ -39,7 +39,7 @@ class StepTasks:
         """
         Hold up a cancelled caller until its step has ended, because the step may use what the caller would close.
 
-        The step is cancelled after a lease. Nothing tells a group's cancellation from a timeout of a call that hangs.
+        The step is cancelled after a lease. A TaskGroup's cancellation looks just like the timeout of a hung call.
         """
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + self._run.delivery.lease_seconds

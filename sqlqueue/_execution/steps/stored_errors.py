@@ -102,7 +102,7 @@ def _stored(error: BaseException, is_sensitive: bool, depth: int) -> dict[str, A
 
 def _typed_attributes(attributes: dict[str, Any]) -> dict[str, Any]:
     """
-    Entries for the attributes that JSON alone would not restore. Release 0.5 ignores them.
+    Encode an error's attributes that plain JSON would not restore, such as enums. Release 0.5 ignores them.
     """
     enums = {}
     typed = {}
@@ -138,7 +138,7 @@ def _needs_type(name: str, value: Any) -> bool:
 
 def _is_for_handler(kind: type, name: str) -> bool:
     """
-    Whether only the handler would read this attribute. The worker itself reads those of SQLAlchemy's errors.
+    Whether only the handler would read this error attribute. The worker itself reads those of SQLAlchemy's errors.
     """
     return not name.startswith("_") and not any(base.__module__.startswith("sqlalchemy.") for base in kind.__mro__)
 

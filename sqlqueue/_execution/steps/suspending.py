@@ -1,5 +1,5 @@
 """
-From the waits that have not ended to the suspension of their job.
+Suspends a job whose waits have not ended.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["StillWaiting", "suspend"]
 
 class StillWaiting(BaseException):
     """
-    A wait or a backoff has not ended. It can be asked again. The handler never sees this.
+    A wait or a backoff has not ended. It can be checked again. The handler never sees this.
     """
 
     def __init__(self, wait: Suspension) -> None:

@@ -1,5 +1,5 @@
 """
-The tasks of an async handler, and what they wait for.
+The asyncio tasks of an async handler, and what they wait for.
 
 asyncio has no public way to ask the latter. Whatever is not recognized here counts as busy, which costs a delay.
 """
@@ -41,7 +41,7 @@ current_handler: ContextVar[HandlerRun | None] = ContextVar("sqlqueue_current_ha
 
 def tasks_of(run: HandlerRun) -> Iterator[Task]:
     """
-    The task of a handler and all that it has started, except the calling one and those inside of steps.
+    A handler's asyncio task and all that it has started, except the calling one and those inside of steps.
     """
     for task in asyncio.all_tasks() - {asyncio.current_task()}:
         variables = _variables_of(task)
@@ -61,7 +61,7 @@ def _variables_of(task: Any) -> Context:
 
 def find_busy(tasks: Iterable[Future], waiting: Iterable[Task | None]) -> Future | None:
     """
-    Follow what these tasks await, and return a task or future that does not depend on the waiting ones alone.
+    Follow what these asyncio tasks await, and return a task or future that does not depend on `waiting` alone.
     """
     seen: set[Future | None] = set(waiting)
     unseen = [task for task in tasks if not task.done()]
@@ -77,7 +77,7 @@ def find_busy(tasks: Iterable[Future], waiting: Iterable[Task | None]) -> Future
 
 def tasks_below(task: Task | None) -> set[Task]:
     """
-    A task, and all tasks that it awaits, directly or through others.
+    An asyncio task, and all that it awaits, directly or indirectly.
     """
     seen: set[Future] = set()
     unseen: list[Future] = [] if task is None else [task]
@@ -91,7 +91,7 @@ def tasks_below(task: Task | None) -> set[Task]:
 
 def awaited_by(future: Future) -> list[Future]:
     """
-    The unfinished task, or members of a gather or task group, that a task awaits. Empty if it awaits anything else.
+    The unfinished asyncio task, or members of a gather or task group, that `future` awaits. Otherwise empty.
     """
     awaited = getattr(future, "_fut_waiter", future)  # a member of a gather may itself be a gather
     if awaited is None or awaited.done():
@@ -113,7 +113,7 @@ def _members_of_group(future: Future) -> Iterable[Future]:
 
 def is_working(task: Task | None) -> bool:
     """
-    Whether a task awaits time or I/O, rather than other tasks, a queue or a lock.
+    Whether an asyncio task awaits time or I/O, rather than other tasks, a queue or a lock.
 
     A suspension must not rely on this, because a pool of connections is a queue too.
     """
@@ -142,7 +142,7 @@ def is_inside_timeout(task: Task) -> bool:
 
 def _is_open_timeout(part: object) -> bool:
     """
-    An open `async with` block refers to its manager. Before Python 3.14 it does so through the bound `__aexit__`.
+    Whether an object is an active `asyncio.Timeout` or its `__aexit__`, which `async with` holds before Python 3.14.
     """
     manager = part.__self__ if type(part) is MethodType else part
     return type(manager) is asyncio.Timeout and manager.when() is not None and "[active]" in repr(manager)

@@ -72,7 +72,7 @@ class UncommittedSteps:
 
     def close(self) -> None:
         """
-        After the last middleware: record what that has committed, and fail the job for the rest.
+        After the last middleware, record the steps whose writes are committed, and fail the job if any remain.
         """
         try:
             self._record_committed()
@@ -95,7 +95,7 @@ class UncommittedSteps:
 
 class _Watch:
     """
-    The block of a step's function. Afterwards its list has the sessions with uncommitted writes of the step.
+    A context manager around a step's function. Its list gets the sessions with the step's uncommitted writes.
 
     A `@contextmanager` would assign to the step's error, which may be frozen.
     """

@@ -44,7 +44,7 @@ NEEDS_TABLES = "a job that waits needs the queue's tables, also in inline(): que
 
 class Waits:
     """
-    `sleep`, `wait_for`, `receive` and `join` of one run.
+    Performs the waits of one run: `sleep`, `wait_for`, `receive` and `join`.
 
     The first call stores when the wait ends, and later runs keep to that time.
     """

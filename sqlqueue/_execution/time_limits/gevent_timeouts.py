@@ -52,7 +52,7 @@ class GreenletWatch(Watch):
 
     def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
         """
-        Return a function that makes a call without an interruption, for our own work in the handler's greenlet.
+        Wrap a call so that the timeout cannot interrupt it, for sqlqueue's own work in the handler's greenlet.
         """
 
         def call_shielded(*args: P.args, **kwargs: P.kwargs) -> T:

@@ -57,7 +57,7 @@ spared_leases: list[tuple[int, str]] = []
 
 class Watch:
     """
-    One run of a handler that has a timeout.
+    Enforces the timeout of one handler call.
 
     Args:
         error: what is raised in a plain handler.
@@ -135,8 +135,8 @@ class ThreadWatch(Watch):
     Raises JobTimeout in the thread of a handler, once, between two bytecodes.
 
     Python raises such an exception with a delay. Without care it would come when the handler has returned and our own
-    code runs, or in the middle of a renewal. So it is only sent while the handler runs, the lock is free, and the
-    thread is in no fragile code.
+    code runs, or in the middle of a renewal. So it is only sent while the handler runs, outside of `shielded` calls,
+    and not in pool or locking code.
 
     If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches our own code.
     """
@@ -155,7 +155,7 @@ class ThreadWatch(Watch):
 
     def run(self, call: Callable[[], T]) -> T:
         """
-        Call, for at most the timeout. A call that catches JobTimeout decides itself what it returns.
+        Call `call` under the timeout. If it catches JobTimeout, its own result counts.
         """
         returned: list[T] = []
         raised: list[BaseException] = []
@@ -183,7 +183,7 @@ class ThreadWatch(Watch):
 
     def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
         """
-        Return a function that makes a call without an interruption, for our own work in the handler's thread.
+        Wrap a call so that the timeout cannot interrupt it, for sqlqueue's own work in the handler's thread.
         """
 
         def call_shielded(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -234,9 +234,9 @@ class ThreadWatch(Watch):
 
 class _DropNotice:
     """
-    A `sys.unraisablehook` that tells a watch when Python has dropped its JobTimeout.
+    A `sys.unraisablehook` that has a JobTimeout sent again if Python has dropped it.
 
-    The hook before it gets all other errors.
+    The previous hook gets all other errors.
     """
 
     interrupted: ClassVar[dict[int, Watch]] = {}
@@ -261,14 +261,14 @@ class _DropNotice:
 
 class AsyncWatch(Watch):
     """
-    Cancels an async handler.
+    Cancels an async handler at its timeout.
 
     The event loop does that. The thread that watches the clock only reports a handler that does not react.
     """
 
     async def run(self, work: Awaitable[T]) -> T:
         """
-        Await, for at most the timeout. A coroutine that catches the cancellation decides itself what it returns.
+        Await `work` under the timeout. If it catches the cancellation, its own result counts.
         """
         self._thread = threading.get_ident()
         self._task = asyncio.current_task()
@@ -334,7 +334,7 @@ class Timeouts:
 
     def close(self) -> None:
         """
-        Stop watching.
+        End the thread that enforces timeouts.
         """
         self._is_closed = True
         self._changed.set()

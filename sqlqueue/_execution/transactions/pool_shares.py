@@ -33,8 +33,8 @@ _permits: WeakKeyDictionary[Pool, dict[asyncio.AbstractEventLoop | None, Any]] =
 
 def take_share(session: Session, tables: Tables) -> Callable[[], object]:
     """
-    Wait until a job may take a connection from the pool behind this session. Returns the function to call when it has
-    given that back.
+    Wait until a job may take a connection from the pool behind this session. Returns the function to call once the
+    connection is back in the pool.
 
     Raises:
         sqlalchemy.exc.TimeoutError: the pool's timeout has passed.

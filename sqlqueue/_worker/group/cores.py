@@ -31,9 +31,9 @@ def usable_cores() -> int:
 
 def _quota_files() -> Iterator[list[Path]]:
     """
-    The files with quota and period, for this process's cgroup and all above it.
+    The files with the CPU quota and period of this process's cgroup and its ancestors.
 
-    A container may see its own as the root.
+    A container may see its cgroup as the root.
     """
     yield [CGROUPS / "cpu.max"]
     with contextlib.suppress(OSError, ValueError):

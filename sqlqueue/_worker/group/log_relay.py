@@ -28,7 +28,7 @@ _logger = logging.getLogger("sqlqueue")
 
 class LogRelay:
     """
-    Inside its `with` block it holds the library's records back. Those that no worker takes in time are printed here.
+    In its `with` block, holds sqlqueue's log records back for a worker to log. Prints those that none takes in time.
     """
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ class LogRelay:
 
     def deliver(self, members: Sequence[Member], starts: Iterable[float]) -> None:
         """
-        Pass the held records to a worker, or print them if none is likely to take them.
+        Pass the buffered log records to a worker, or print them if none is likely to take them.
 
         Args:
             starts: when the missing workers will be started.

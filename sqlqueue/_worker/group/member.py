@@ -29,7 +29,7 @@ EXIT_SECONDS = 4 * STAGE_TIMEOUT
 
 class Member:
     """
-    Reads a worker's messages, and kills it when they cease.
+    Reads the messages of one worker process, and kills the process if they cease.
 
     Args:
         crashes: how many of its predecessors have crashed in a row.
@@ -103,7 +103,7 @@ class Member:
 
     def poll(self, elapsed: float) -> int | None:
         """
-        Return its exit code if it has ended.
+        Read the worker process's messages, and kill it if it hangs. Returns its exit code once it has ended.
 
         Args:
             elapsed: seconds since the last call.

@@ -28,7 +28,7 @@ class Failed(NamedTuple):
 
 class Shards(NamedTuple):
     """
-    Asks to replace this worker with one per shard. The supervising process may not have imported the application.
+    Asks the supervising process for a worker per shard instead of this one. It may not have imported the application.
     """
 
     names: tuple[str, ...]
@@ -49,7 +49,7 @@ class Stop(NamedTuple):
 
 class Loaded(NamedTuple):
     """
-    The worker has imported the application. It waits for a `Log`, so that earlier lines come before its own.
+    The worker has imported the application. It waits for a `Log`, so the supervising process's lines are logged first.
     """
 
     has_log_handlers: bool
@@ -74,5 +74,5 @@ class Log(NamedTuple):
 
 class Logged(NamedTuple):
     """
-    Confirms a `Log` that had lines.
+    A worker's confirmation that it has logged the lines of a non-empty `Log` message.
     """

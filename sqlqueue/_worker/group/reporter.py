@@ -27,7 +27,7 @@ FIRST_LINES_SECONDS = 1.0
 
 class Reporter:
     """
-    Inside its `with` block it sends heartbeats, and stops the worker when it is told to.
+    In its `with` block, sends heartbeats to the supervising process, and stops the worker when told to.
 
     Args:
         forwarded: the kinds of events that the supervising process wants.

@@ -63,14 +63,14 @@ class ChangeListener:
     @property
     def may_connect(self) -> bool:
         """
-        Whether it has a connection outside the pool, or is going to try to open one.
+        Whether this listener has a connection outside the pool, or will try to open one.
         """
         return self._retry_at < math.inf
 
     @property
     def idle(self) -> Idle:
         """
-        Whether it shares its polls with other idle workers, and with which.
+        The worker's idle state, which decides with which other idle workers, if any, it shares its polls.
         """
         idle = self._registration.idle
         return Idle.NO if idle is Idle.NOTIFIED and not self.is_listening else idle
@@ -166,7 +166,7 @@ class ChangeListener:
 
     def wait(self, seconds: float, *, for_pushes: bool, known: News) -> News:
         """
-        Sleep until the wakeup is set or there is more urgent news than `known`, for at most `seconds`.
+        Sleep at most `seconds`, until `wakeup` is set or a notification arrives that is more urgent than `known`.
         """
         assert isinstance(self.wakeup, SocketWakeup)
         if self._watch is None or not for_pushes:
@@ -206,7 +206,7 @@ class ChangeListener:
 
     def _lose(self, error: Exception) -> None:
         """
-        Close the connection, and only poll for a while.
+        Close the listening connection, and only poll for a while.
         """
         log.info("pushes cannot wake this worker at present, so it polls: %s", first_line(error))
         self._retry_at = self._clock() + RETRY_PAUSE

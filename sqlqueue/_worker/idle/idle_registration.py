@@ -21,7 +21,7 @@ __all__ = ["IdleRegistration"]
 @dataclass(eq=False)
 class IdleRegistration:
     """
-    Writes only changes. For the claimer's thread.
+    Writes the worker's idle state to its row whenever it changes. Only the claimer's thread uses it.
     """
 
     _settings: Settings
@@ -32,13 +32,13 @@ class IdleRegistration:
     @property
     def idle(self) -> Idle:
         """
-        What other workers can be relied on to know.
+        The idle state in the worker's row. `Idle.NO` if the last write may have failed.
         """
         return self._stored or Idle.NO
 
     def write_on(self, connection: sa.Connection, idle: Idle) -> None:
         """
-        Write on the listener's connection, and leave errors to the caller.
+        Store the idle state on the connection that listens for pushes. Errors are raised.
         """
         if idle is not self._stored:
             self._stored = None
@@ -49,7 +49,7 @@ class IdleRegistration:
 
     def try_to_write(self, idle: Idle) -> None:
         """
-        Write on a pooled connection. After a failure, the next call tries again.
+        Store the idle state on a pooled connection. After a failure, the next call tries again.
         """
         if idle is not self._stored:
             self._stored = None

@@ -52,7 +52,7 @@ class Overview(NamedTuple):
 @dataclass(eq=False)
 class StatusQuery:
     """
-    The steering thread calls `read`. Any thread may ask the rest.
+    A worker's query of the controls and its fleet. The steering thread calls `read`; any thread may use the rest.
     """
 
     _settings: Settings
@@ -68,7 +68,7 @@ class StatusQuery:
     @property
     def overview(self) -> Overview | None:
         """
-        The last overview, unless it is outdated.
+        What the last query found about the fleet, schedules and stalls. None if it is outdated.
         """
         overview = self._overview
         return overview if overview is not None and self._clock() - overview.taken_at < VALID_FOR else None
@@ -84,14 +84,14 @@ class StatusQuery:
 
     def has_had_slice(self, since: float, now: float, length: float) -> bool:
         """
-        `Place.has_had_slice` in the larger fleet. A busy worker keeps the time slices that it would have if idle.
+        Whether this worker, idle or busy, has had a time slice since `since`, in the larger fleet: notified or polling.
         """
         place = max(self.place(Idle.NOTIFIED), self.place(Idle.POLLING), key=lambda place: place.size)
         return place.has_had_slice(since, now, length)
 
     def read(self, *, with_overview: bool) -> dict[str, str | None]:
         """
-        Read the controls, and an overview if possible. Returns the values of the controls by their names.
+        Read the controls, and if possible refresh `overview`. Returns the controls' values by name.
         """
         database = self._database
         is_cheap = not self._budget.pause("overview", free=CHEAP_OVERVIEW)
@@ -132,7 +132,7 @@ def _overview_of(row: Mapping[Any, Any], taken_at: float) -> Overview:
 @built_once
 def _query(tables: Tables, worker: str, queues: Sequence[str], declared: Sequence[str], has_stored: bool) -> Query:
     """
-    A row for each control, or one row if there is none. Each row has the overview too.
+    Select a row for each control, or one row if there is none. Each also has the columns for an `Overview`.
     """
     in_use = [is_used.label(IN_USE + kind) for kind, is_used in waits_in_use(tables).items()]
     schedules = outlook_columns(tables, declared, has_stored=has_stored)

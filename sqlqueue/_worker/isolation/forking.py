@@ -1,5 +1,5 @@
 """
-The main function of the template process, and the first and last steps of a forked child. See `template.py`.
+The main function of the template process, and the setup and exit of a forked child. See `template.py`.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class _Forker:
 
     def _pass_on_signals(self) -> None:
         """
-        A job that signals its parent means the worker.
+        Forward the stop signals that a child sends to its parent, the template. They are meant for the worker.
         """
         while received := signal.sigtimedwait(STOP_SIGNALS, 0):
             if received.si_pid in self._statuses:

@@ -28,7 +28,7 @@ IDLE_SECONDS = 2.0  # how often an idle child checks for connections to close
 
 class WorkerLink(Host):
     """
-    The host in a child process. Keeps the child's copy of the running job in step with the worker's.
+    The host in a child process. Keeps the child's copy of the running job in sync with the worker's.
 
     Any thread of the handler may use it.
     """

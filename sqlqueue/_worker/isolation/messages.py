@@ -27,7 +27,7 @@ _all_fields = attrgetter(*(field.name for field in fields(Delivery)))
 
 class Loaded(NamedTuple):
     """
-    A child's first message.
+    A child's first message: whether it could load the application.
     """
 
     error: str | None = None
@@ -51,7 +51,7 @@ class Run(NamedTuple):
 
 class RunState(NamedTuple):
     """
-    What the worker has to know if the child freezes or dies.
+    A child's report on its running job, which the worker needs if the child freezes or dies.
     """
 
     report: RunReport
@@ -77,7 +77,7 @@ class AskLease(NamedTuple):
 
 class LeaseState(NamedTuple):
     """
-    The answer to `AskLease`.
+    The worker's reply to a child's `AskLease`: the state of the job's lease.
     """
 
     renewed: bool

@@ -37,7 +37,7 @@ EXIT_SECONDS = 5.0  # for a child whose channel is closed, to close the lifespan
 @dataclass(eq=False)
 class IsolatedRun:
     """
-    Gives a job to an idle child, and serves the child until the job has an outcome.
+    Gives a job to an idle child, and handles its messages until the job has an outcome.
     """
 
     _app: Application
@@ -58,7 +58,7 @@ class IsolatedRun:
 
     def _serve(self) -> Finished | None:
         """
-        Handle the child's messages until its job has finished. Returns None if it has died or has to be killed.
+        Handle the child's messages until its job has finished. None if the child has died or has to be killed.
         """
         kill_at = math.inf
         while (now := time.monotonic()) < kill_at:

@@ -40,7 +40,7 @@ GONE = "the process that forks the children has died"
 
 class Template:
     """
-    Forks this process now. Its children get the queue, and all else that the process has set up so far.
+    Creates the template by forking now. Its children inherit the queue, and all else that is set up so far.
     """
 
     def __init__(self, queue: Queue) -> None:
@@ -61,7 +61,7 @@ class Template:
 
     def watch(self, on_death: Callable[[str], object]) -> None:
         """
-        Call a function if the template dies. The worker has threads by then, so it cannot make another.
+        Call `on_death` if the template dies. The worker has threads by then, so it cannot fork a new one.
         """
 
         def wait() -> None:
@@ -168,7 +168,7 @@ def _close_idle_connections() -> None:
 
 def _flush_logs() -> None:
     """
-    Write the records that handlers have buffered, or each child would write them again.
+    Write the records that log handlers have buffered, or each child would write them again.
     """
     for logger in (logging.root, *logging.root.manager.loggerDict.values()):
         for handler in getattr(logger, "handlers", ()):

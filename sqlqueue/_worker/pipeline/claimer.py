@@ -49,7 +49,7 @@ ROUND_OF_KEYS = 50
 @dataclass(eq=False)
 class Claimer:
     """
-    Claims jobs for the worker's slots. Calls `finish` with the reason when a limit is reached.
+    Claims jobs for the worker's slots. Calls `finish` with the reason when the worker should stop, as at `max_jobs`.
     """
 
     _settings: Settings
@@ -76,7 +76,7 @@ class Claimer:
 
     def step(self, now: float) -> float:
         """
-        Carry out one decision of the policy. Returns when to call it again, unless `wakeup` is set before.
+        Carry out one decision of `ClaimPolicy`. Returns the time of the next pass, unless `wakeup` is set before.
         """
         if self.wakeup.clear():
             self._policy.observe_wakeup()
@@ -109,7 +109,7 @@ class Claimer:
 
     def sleep(self, seconds: float) -> None:
         """
-        Sleep between two steps. A notification of a push also ends the sleep.
+        Sleep between two passes. A notification of a push also ends the sleep.
         """
         if news := self._listener.wait(seconds, for_pushes=self._waits_for_pushes, known=self._known_news):
             self._policy.observe_news(self._environment.clock(), news)
@@ -204,7 +204,7 @@ class Claimer:
 
     def _is_empty(self) -> bool:
         """
-        Whether no job is due, and none is held here or follows from one that was.
+        Whether no job is due, this worker holds none, and none is about to follow from one that it held.
         """
         if not self._settler.is_idle or self._consumer.locked.keys:
             return False

@@ -32,7 +32,7 @@ class EndedJobs:
 
     def wake_at(self, count: float) -> None:
         """
-        Set the wakeup when this many jobs have ended.
+        Wake the settler when this many ended jobs wait for it.
         """
         self._wake_at = count
 

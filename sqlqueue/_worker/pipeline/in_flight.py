@@ -83,7 +83,7 @@ class InFlight:
 
     def _note_duration(self, held: HeldJob) -> None:
         """
-        Update the estimate for the job's fair key. It at most doubles, as one run may only have waited for the GIL.
+        Update the estimated duration for the job's fair key. It at most doubles: a run may have waited for the GIL.
         """
         known = self._key_seconds
         key = _key_of(held)
@@ -115,7 +115,7 @@ class InFlight:
 
     def take_recent(self) -> dict[tuple[str, str], Tally]:
         """
-        The runs that have ended since the last call, by queue and name.
+        Statistics of the runs that have ended since the last call, by queue and job name.
         """
         with self._guard:
             recent = self._recent
@@ -141,7 +141,7 @@ class InFlight:
 
     def count(self, status: str, number: int = 1) -> None:
         """
-        Count jobs that have ended without being added.
+        Count jobs that have ended without ever being in flight here.
         """
         with self._guard:
             self.counts[status] += number
@@ -160,7 +160,7 @@ class InFlight:
 
     def quarantine(self) -> Quarantine:
         """
-        Which abandoned jobs run here.
+        The state of the quarantine, from the abandoned jobs that this worker runs.
         """
         return quarantine_of([held.delivery for held in list(self._unended)])
 

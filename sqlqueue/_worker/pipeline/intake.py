@@ -140,7 +140,7 @@ class Intake:
 
     def start_next(self, held: HeldJob, *, may_run: bool) -> None:
         """
-        Start the follower that has become the current member of its series, or return it, which ends the series.
+        Start the follower that is next in its series. If it may not run, return it, which ends the series.
         """
         if may_run and self.is_open and held.outcome is None:
             self._slots.put([held])

@@ -38,7 +38,7 @@ class LeaseRenewer:
 
     def step(self, now: float) -> float:
         """
-        Renew the leases that are due. Returns when to call it again.
+        Renew the leases that are due. Returns the time of the next pass.
 
         Raises:
             UnusableDatabase: retrying cannot help.
@@ -79,7 +79,7 @@ class LeaseRenewer:
 
     def _renew(self, jobs: list[HeldJob]) -> bool:
         """
-        Renew leases in groups. Returns False if others have locked some of the rows.
+        Renew leases in groups. Returns False if other transactions have locked some of the rows.
         """
         complete = True
         for part in in_groups(jobs):

@@ -60,7 +60,7 @@ class OpenSeries:
 
     def add(self, members: Iterable[HeldJob]) -> None:
         """
-        Track newly leased members. Each lead must come before its followers.
+        Track the newly leased jobs of series. Each lead must come before its followers.
         """
         now = self._clock()
         for held in members:
@@ -74,7 +74,7 @@ class OpenSeries:
 
     def may_continue(self, held: HeldJob) -> bool:
         """
-        Whether the next member may run after this ended one.
+        Whether the next job of the series may run after this ended one.
 
         It may not if this one took a slot of another limit at its start.
         """
@@ -86,20 +86,20 @@ class OpenSeries:
 
     def cut_short(self, held: HeldJob) -> list[HeldJob]:
         """
-        If this is the current member of a series, make it the last. Returns the followers, which have to be settled.
+        If this is the current job of a series, make it the last. Returns the followers, which have to be settled.
         """
         series = self._led_by(held)
         return [] if series is None else self._recall(series)
 
     def expire(self, now: float) -> list[HeldJob]:
         """
-        Returns the followers that have waited for too long, which have to be settled.
+        Remove and return the followers that have waited too long. They have to be settled.
         """
         return [held for series in self._open.values() if now >= series.start_by for held in self._recall(series)]
 
     def advance(self, held: HeldJob, *, is_written: bool) -> HeldJob | None:
         """
-        Move on after a job with a key has been settled. Returns the member that has become the current one.
+        Note that a job with an order key or a limit is settled. Returns the next job of its series, if any.
         """
         delivery = held.delivery
         outcome = held.outcome

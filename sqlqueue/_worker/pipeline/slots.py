@@ -80,7 +80,7 @@ class Slots:
 
     def load(self) -> tuple[int, float, int, float]:
         """
-        `busy`, when the first waiting job has to start, how many runs have ended so far, and how long those took.
+        Return `busy`, the first waiting job's deadline to start, and the number and total seconds of ended runs.
         """
         try:
             start_by = self._waiting[0][1]
@@ -93,7 +93,7 @@ class Slots:
 
     def wake_at(self, busy: int) -> None:
         """
-        Set the wakeup once, when `busy` has dropped to this number.
+        Wake the claimer once, when at most this many jobs or chunks have a slot or wait for one.
         """
         self._wake_at = busy
 
@@ -131,7 +131,7 @@ class Slots:
 
     def close(self) -> None:
         """
-        Let `take` return None to all slots.
+        End the slots' threads, by making `take` return None to each.
         """
         for _ in range(self._settings.concurrency):
             self._tickets.put(False)
@@ -140,7 +140,7 @@ class Slots:
 
     def take(self, *, wait: bool = False) -> Waiting | None:
         """
-        The next job or chunk. None if there is none, or with `wait` after `close`.
+        The next job or chunk, or None. With `wait`, it blocks until there is one or `close` is called.
         """
         while (wait or not self._tickets.empty()) and self._tickets.get():
             try:
@@ -151,7 +151,7 @@ class Slots:
 
     def run(self, waiting: Waiting, *, wait: bool = True) -> None:
         """
-        Run what `take` has returned.
+        Run a job or chunk that `take` has returned.
 
         Args:
             wait: wait for the end of an async job too. A chunk always keeps its slot until all its calls have ended.
@@ -183,7 +183,7 @@ class Slots:
 
     def _run_chunk(self, jobs: list[HeldJob]) -> None:
         """
-        Run a chunk, and clean up after each call of its handler. After the last call, the listeners come first.
+        Run a chunk, and roll back scoped sessions after each handler call. After the last, event listeners go first.
         """
         clean_up: Callable[[], None] | None = None
 

@@ -1,5 +1,5 @@
 """
-Records that tasks start which must not be repeated. See `_lifecycle/start_marks.py`.
+Writes the start marks of tasks that must not be repeated. See `_lifecycle/start_marks.py`.
 """
 
 from __future__ import annotations

@@ -82,7 +82,7 @@ class Mode(Enum):
 
 class Load(NamedTuple):
     """
-    What a worker has in hand. A chunk counts as one for `busy`.
+    A worker's current load, from which claims are decided. A chunk counts as one for `busy`.
     """
 
     busy: int = 0
@@ -105,7 +105,7 @@ class Load(NamedTuple):
     is_idle: bool = False
     """It is registered as idle: pushes may notify it, and other idle workers count on its polls."""
     place: Place = ALONE
-    """Its place among those. It is alone unless it is idle."""
+    """Its place in its fleet. It is alone unless it is idle."""
     settler_held_up: float = 0.0
     """For how many seconds the settler has been busy with something other than the database."""
 
@@ -155,7 +155,7 @@ class WaitToClaim:
     """Or until `busy` has dropped to this number. Never if it is negative."""
     for_pushes: bool = False
     known: News = News.NONE
-    """Only more urgent news ends the wait."""
+    """Only a more urgent notification ends the wait."""
     for_settlement: bool = False
     """Ended jobs take up room, so their settlement ends the wait."""
 
@@ -196,7 +196,7 @@ Action: TypeAlias = ClaimJobs | WaitToClaim | ReturnWaiting | StopIdling | WakeO
 
 class ClaimPolicy:
     """
-    Call `decide`, do what it says, and report the result of each claim and every wakeup.
+    Decides when and how much a worker claims. Call `decide`, act on it, and report each claim and wakeup.
     """
 
     def __init__(
@@ -278,7 +278,7 @@ class ClaimPolicy:
 
     def _idle_until(self, *, is_full: bool) -> float:
         """
-        When a worker that is registered as idle has to register as busy, unless a claim is empty before.
+        When a worker that is registered as idle must register as busy, unless a claim finds nothing first.
         """
         if self._polls.place.size == 1:
             return self._busy_since + BUSY_AFTER
@@ -303,7 +303,7 @@ class ClaimPolicy:
         """
         How many jobs should wait in memory, so that no slot is ever idle.
 
-        An idle worker of a fleet leaves them to the others.
+        A worker in a fleet leaves them to the other workers.
         """
         if self._average is None or now >= self._prefetch_until or self._polls.place.size > 1:
             return 0
@@ -378,7 +378,7 @@ class ClaimPolicy:
 
     def observe_wakeup(self) -> None:
         """
-        A push, a settlement or a free slot may have made another claim of this worker worthwhile.
+        Bring the next claim forward, because a push, a settlement or a free slot may have made it worthwhile.
         """
         self._claim_at = min(self._claim_at, self._not_before)
         self._was_woken = True
@@ -394,7 +394,7 @@ class ClaimPolicy:
 
     def observe_unparked(self) -> None:
         """
-        Jobs were woken for permits that come in a moment. Only a search finds them.
+        Claim at once, with a full search: a throttle has woken jobs for imminent permits, and only that finds them.
         """
         if self.mode is not Mode.BACKING_OFF:
             self._claim_at = -math.inf

@@ -51,7 +51,7 @@ class Place(NamedTuple):
 
     def has_had_slice(self, since: float, now: float, length: float) -> bool:
         """
-        Whether this worker should run a task that the fleet needs every `length` seconds. It last asked at `since`.
+        Whether one of this worker's time slices has begun since `since`, for work needed every `length` seconds.
         """
         return self.size == 1 or self.next_slice(since, length) <= now
 

@@ -23,10 +23,10 @@ LONGEST_GRACE = 30.0  # seconds. Another worker may need 25 to replace a silent 
 
 class OutageGrace:
     """
-    Watches the calls of one worker to its database. Any thread may use it.
+    Computes the grace from one worker's database calls. Any thread may use it.
 
     A call that raises one of `errors` shows an outage, and so does one that takes longer than the interval of renewals.
-    The grace begins when the next claim or renewal is answered.
+    The grace begins when the next claim or renewal succeeds.
     """
 
     def __init__(self, lease: float, clock: Callable[[], float], errors: tuple[type[Exception], ...]) -> None:
@@ -53,7 +53,7 @@ class OutageGrace:
 
     def seconds_for_outages(self) -> int:
         """
-        `seconds` without the grace at the start.
+        For how long an expired lease still counts because of outages seen, not because the worker has just started.
 
         The result covers the longest outage, not their sum. So repeated errors cannot hold a job back for ever.
         """

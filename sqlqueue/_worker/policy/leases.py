@@ -15,7 +15,7 @@ LONG_RUN = 15.0  # seconds after which they also see a job's start time
 
 class Held(Protocol):
     """
-    What these rules need to know of a `HeldJob`.
+    The attributes of a `HeldJob` that decide on its lease's renewal.
     """
 
     confirmed: float
@@ -36,7 +36,7 @@ H = TypeVar("H", bound=Held)
 
 def interval(lease: float, *, after_failure: bool = False) -> float:
     """
-    Seconds between two checks. A lease that could not be renewed has two thirds left, enough for several more tries.
+    Seconds between two checks for leases to renew. A failed renewal leaves two thirds of the lease for retries.
     """
     return min(lease / 3, MAX_INTERVAL) / (4 if after_failure else 1)
 

@@ -35,7 +35,7 @@ class PollPolicy:
     def __init__(self, poll_max: float | None) -> None:
         self.next_at = math.inf
         self.news = News.NONE
-        """The most urgent news since the last claim. Less urgent news cannot bring the poll forward."""
+        """The most urgent notification since the last claim. A lesser one cannot bring the poll forward."""
         self.place = ALONE
         self._poll_max = poll_max
         self._slice = min(SLICE, poll_max or SLICE)
@@ -60,7 +60,7 @@ class PollPolicy:
 
     def back_off(self, now: float, silence: float, *, jitter: float, poll_max: float) -> None:
         """
-        Poll after an interval that grows with the `silence`, the seconds without a job. Pushes do not notify.
+        While pushes do not notify, poll after an interval that grows with `silence`, the seconds without a job.
 
         Args:
             poll_max: the longest interval on this database.
@@ -75,7 +75,7 @@ class PollPolicy:
 
     def back_off_notified(self, now: float, silence: float, *, jitter: float, listening_for: float) -> None:
         """
-        `back_off` while pushes notify. These polls find the pushes that began before the worker has started to listen.
+        While pushes notify, poll at growing intervals, to find pushes that began before the worker listened.
         """
         longest = self._poll_max or MAX_NOTIFIED_POLL
         is_alone = self.place.size == 1
@@ -89,7 +89,7 @@ class PollPolicy:
 
     def _poll_after(self, now: float, interval: float) -> None:
         """
-        In a fleet, poll only at the start of a time slice. Towards its end, the next worker is about to poll.
+        Poll after `interval`. In a fleet, only at the start of a time slice: near its end, the next worker polls.
         """
         place = self.place
         if place.size == 1:
@@ -111,7 +111,7 @@ class PollPolicy:
 
     def move(self, now: float, place: Place) -> None:
         """
-        Take another place in the fleet. The poll that was planned for the old one may be far away.
+        Take a new place in the fleet, and poll in its next time slice. The poll planned earlier may be far away.
         """
         has_moved = (place.rank, place.size) != (self.place.rank, self.place.size)
         self.place = place

@@ -48,7 +48,7 @@ class SeriesPolicy:
 
     def observe(self, name: str, seconds: float) -> None:
         """
-        Record a completed job. A slow one raises the estimate at once, and each quick one halves the difference.
+        Record a completed job's duration. A slow job raises the estimate at once, and a quick one lowers it halfway.
         """
         before = self._paces.get(name, _Pace(seconds, streak=0))
         self._paces[name] = _Pace(max(seconds, (before.seconds + seconds) / 2), before.streak + 1)

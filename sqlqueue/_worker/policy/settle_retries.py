@@ -18,7 +18,7 @@ RETRY_PAUSE = 1.0  # seconds. Each try makes its whole group fail, whose jobs ar
 
 class Refusals:
     """
-    The jobs whose outcomes were refused. Each is tried for about a lease, counted from the last sign of an outage.
+    Jobs whose outcomes the database has refused. Each is retried for about a lease after the last sign of an outage.
     """
 
     def __init__(self, lease: float, grace: Grace) -> None:
@@ -29,7 +29,7 @@ class Refusals:
 
     def note(self, now: float, job: Hashable) -> bool:
         """
-        Note a refusal. Returns whether to try again.
+        Note that the database has refused a job's outcome. Returns whether to try again.
         """
         self._counts[job] = 0 if self._grace() else self._counts.get(job, 0) + 1
         if now >= self._retry_at:
@@ -38,7 +38,7 @@ class Refusals:
 
     def resting(self, now: float, unsettled: Sequence[Hashable]) -> set[Hashable]:
         """
-        Those of the unsettled jobs whose next try is not due. Forgets all that are settled.
+        The unsettled jobs whose refused outcome is not yet due for another write. Forgets settled jobs.
         """
         if self._counts:
             self._counts = {job: self._counts[job] for job in unsettled if job in self._counts}

@@ -22,7 +22,7 @@ HANDOVER_SECONDS = 0.5
 
 class Settled(NamedTuple):
     """
-    The result of settling a group.
+    The result of settling a group of jobs.
     """
 
     blocked: int = 0

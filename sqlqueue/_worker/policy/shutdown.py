@@ -1,7 +1,7 @@
 """
 When a worker stops waiting for its jobs.
 
-It ends in two steps. First it claims nothing more, and running jobs go on. Then it closes: after the last job, or by
+It ends in two stages. First it claims nothing more, and running jobs go on. Then it closes: after the last job, or by
 handing them back.
 """
 

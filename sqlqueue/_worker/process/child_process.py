@@ -42,7 +42,7 @@ DUMP_PAUSE = 0.01
 
 class Process(Protocol):
     """
-    A started process.
+    A running child: a new interpreter, or a fork of the template.
     """
 
     pid: int
@@ -53,7 +53,7 @@ class Process(Protocol):
     def send_signal(self, number: int) -> None: ...
     def close(self) -> int:
         """
-        Wait for its end, and return its exit code.
+        Wait for the process to end, and return its exit code.
         """
 
 
@@ -116,7 +116,7 @@ class ChildProcess:
 
     def wait(self, timeout: float = 0.0) -> int | None:
         """
-        Return its exit code, negative for a signal. None if it is still running after `timeout` seconds.
+        The child's exit code, negative for a signal. None if it is still running after `timeout` seconds.
         """
         return self._process.wait(max(timeout, 0.0))
 
@@ -125,7 +125,7 @@ class ChildProcess:
 
     def stacks(self, *, is_gentle: bool = False) -> str:
         """
-        The faulthandler dump of its threads, now or from when it crashed. Empty if the child does not answer.
+        The faulthandler dump of the child's threads, now or from its crash. Empty if it does not respond.
 
         Args:
             is_gentle: the child has to go on afterwards. It cannot answer while its main thread is stuck in C code.
@@ -142,7 +142,7 @@ class ChildProcess:
 
     def kill(self) -> None:
         """
-        Kill it and its subprocesses. Any thread may call this.
+        Kill the child and its subprocesses. Any thread may call this.
         """
         if self.is_killed:  # the pid may be another process's by now
             return
@@ -155,7 +155,7 @@ class ChildProcess:
 
     def close(self) -> int:
         """
-        Kill whatever is left of it, and return its exit code.
+        Kill whatever is left of the child, and return its exit code.
         """
         self.kill()
         code = self._process.close()
@@ -234,7 +234,7 @@ _lifelines: weakref.WeakSet[io.FileIO] = weakref.WeakSet()
 
 def _drop_lifelines() -> None:
     """
-    Close the lifelines after a fork, so that a process that a handler forks does not keep our children alive.
+    In a fork, close the pipes whose hangup kills our children, or a handler's fork would keep them alive.
     """
     for lifeline in list(_lifelines):
         lifeline.close()

@@ -23,7 +23,7 @@ __all__ = ["exiting_in_time"]
 @contextlib.contextmanager
 def exiting_in_time() -> Iterator[None]:
     """
-    Wrap the main function of a process in this. Other threads and the log get `STAGE_TIMEOUT` seconds after it.
+    Wrap a process's main function. Exits by force `STAGE_TIMEOUT` seconds after it, if threads or the log hang.
     """
     code = 1
     try:

@@ -34,7 +34,7 @@ def add_current_directory() -> None:
 
 def path_for_libraries() -> list[str]:
     """
-    `sys.path` with the added directory last, so that none of its files hides sqlqueue or a dependency.
+    `sys.path` with the current directory last, so that none of its files hides sqlqueue or a dependency.
     """
     path = sys.path[:]
     index = _first_installed() - 1

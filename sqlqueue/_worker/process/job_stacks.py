@@ -1,5 +1,5 @@
 """
-Finds out where the running jobs of this process are.
+Finds the stacks of the running jobs of this process.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ RUNNERS = (run_delivery.__code__, run_delivery_async.__code__)
 
 def find_job_stacks(tasks: Iterable[asyncio.Task[None]]) -> dict[HeldJob, list[Frame]]:
     """
-    The frames of each job in a thread or in one of these tasks, the innermost first.
+    The frames of each job in a thread or in one of these asyncio tasks, the innermost first.
 
     Jobs are recognized by their runner's frame, so that they need not record their threads.
     """
@@ -41,7 +41,7 @@ def find_job_stacks(tasks: Iterable[asyncio.Task[None]]) -> dict[HeldJob, list[F
 
 def _awaiting(task: asyncio.Task[None]) -> Iterator[FrameType]:
     """
-    The frames of a task's coroutines, the outermost first.
+    The frames of an asyncio task's coroutines, the outermost first.
     """
     coroutine: object = task.get_coro()
     while frame := getattr(coroutine, "cr_frame", None) or getattr(coroutine, "gi_frame", None):

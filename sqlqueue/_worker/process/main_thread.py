@@ -25,7 +25,7 @@ STDERR = 2  # sys.stderr may have been replaced by something without a file desc
 
 class MainThread:
     """
-    A supervisor in the main thread owns its process. Inside another program it gets neither signals nor a watchdog.
+    The supervising thread's sleep, signal handling and watchdog. Inside another program it has only the sleep.
 
     Args:
         stop: called from `sleep` with a reason, and whether to return the running jobs instead of waiting for them.
@@ -43,7 +43,7 @@ class MainThread:
     @property
     def blocked_reason(self) -> str | None:
         """
-        The reason for a failed liveness probe if the thread has not come back to `sleep` for long.
+        The reason to fail a liveness probe if the supervising thread has not called `sleep` for long.
         """
         return "the supervising thread is held up" if time.monotonic() - self._slept_at > UNHEALTHY_AFTER else None
 

@@ -34,7 +34,7 @@ _forking = threading.local()
 
 class SigtermCopies:
     """
-    Recognizes the copy of a SIGTERM.
+    Recognizes a duplicate SIGTERM.
 
     systemd and Heroku signal every process of a service, and a launcher such as `uv run` passes its own signal on.
     """
@@ -44,7 +44,7 @@ class SigtermCopies:
 
     def is_copy(self, number: int) -> bool:
         """
-        Call it once for each signal that arrives.
+        Whether this is a SIGTERM that closely follows another. Call it once for each signal.
         """
         if number != signal.SIGTERM:
             return False

@@ -51,7 +51,7 @@ def handler_stacks(dump: str, *, or_all_threads: bool = True) -> list[list[Frame
 
 def summarize(dump: str) -> str:
     """
-    The result of `handler_stacks` in one line, for the log.
+    The handlers' stacks from a faulthandler dump in one line, for the log.
     """
     stacks = (describe_stack(frames[:MAX_FRAMES]) for frames in handler_stacks(dump))
     return "; and at ".join(dict.fromkeys(stacks)) or UNKNOWN

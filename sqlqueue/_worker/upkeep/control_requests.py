@@ -47,7 +47,7 @@ class ControlRequests:
 
     def run(self, *, with_overview: bool = True) -> float | None:
         """
-        Read and apply the controls. Returns the seconds until the next run, if that has to come sooner than usual.
+        Read and apply the controls. Returns the seconds until the next call, if that must be sooner than usual.
 
         Args:
             with_overview: False for a single read, which no other part of the worker would gain from.

@@ -101,7 +101,7 @@ class Heartbeat:
 
     def _describe(self) -> None:
         """
-        Store what the libraries say about this worker. It is a separate transaction, so it cannot fail a heartbeat.
+        Store Celery's or Dramatiq's description of this worker, in its own transaction so as not to fail a heartbeat.
         """
         text = describe_worker(self._registry)
         if text is None:

@@ -26,7 +26,7 @@ __all__ = ["HeldUpWork"]
 @dataclass(eq=False)
 class HeldUpWork:
     """
-    Collects the signs of locks from the parts of one worker. None of them tells whose lock it is.
+    Collects the signs that database locks hold up a worker's work. None of them tells whose lock it is.
     """
 
     _queues: Sequence[str]
@@ -51,7 +51,7 @@ class HeldUpWork:
 
     def find(self, suspect: str) -> set[Hashable]:
         """
-        Identify all that is held up now. Ordinary contention shows here too, but not twice in a row.
+        The jobs, keys and schedules that locks hold up now. Ordinary contention shows too, but not twice in a row.
 
         Args:
             suspect: the worker whose abandoned jobs count. Those of others may be locked by their own handlers.

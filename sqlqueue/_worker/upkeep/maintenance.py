@@ -32,13 +32,13 @@ __all__ = ["Maintenance"]
 # Seconds between two runs of a task.
 PRUNE_EVERY = 10.0
 CLEAN_EVERY = 60.0
-STEP_PAUSE = 0.02  # between two steps of a task, so that others can take SQLite's write lock
+STEP_PAUSE = 0.02  # between two parts of a sweep, so that others can take SQLite's write lock
 
 
 @dataclass(eq=False)
 class Maintenance:
     """
-    The tasks that keep the tables small and correct.
+    The periodic work that keeps the queue's tables small and correct.
     """
 
     _database: QueueDatabase
@@ -59,7 +59,7 @@ class Maintenance:
 
     def sweeps(self) -> list[Task]:
         """
-        The tasks that delete what has expired.
+        The sweeps, each with its name and interval.
         """
         keep_failed = self._keep_failed
         database = self._database
@@ -92,7 +92,7 @@ class Maintenance:
 
 class _SharedSweep:
     """
-    Runs a task only in this worker's time slice, so that all idle workers together run it as often as one.
+    Runs a sweep only in this worker's time slice, so that all idle workers together run it as often as one.
     """
 
     def __init__(self, task: Task, status_query: StatusQuery, clock: Callable[[], float]) -> None:
@@ -101,7 +101,7 @@ class _SharedSweep:
         self._clock = clock
         self._asked_at = clock()
         self._pause: float | None = None
-        """Not None while the sweep has more steps to go."""
+        """Not None while the sweep has more to delete."""
 
     def run(self) -> float | None:
         since = self._asked_at

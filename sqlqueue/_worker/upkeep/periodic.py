@@ -25,7 +25,7 @@ class Task(NamedTuple):
 
 class Periodic:
     """
-    Runs tasks one at a time, with jitter, so that workers that started together do not run them in lockstep.
+    Calls periodic functions one at a time, with jitter, so that workers started together are not in lockstep.
     """
 
     def __init__(self, environment: Environment, tasks: Sequence[Task]) -> None:
@@ -38,7 +38,7 @@ class Periodic:
 
     def step(self, now: float) -> float:
         """
-        Run the task that is most overdue. Returns when to call it again.
+        Call the periodic function that is most overdue. Returns the time of the next pass.
         """
         if not self._due:
             self._due = {task: now + task.every * self._random() for task in self._tasks}
@@ -51,7 +51,7 @@ class Periodic:
 
     def attempt(self, name: str, run: Callable[[], float | None]) -> float | None:
         """
-        Run a task, and only log its failure, since it can wait. The claimer and the settler report serious errors.
+        Call `run`, and only log its failure: upkeep can wait, and the claimer and settler report serious errors.
         """
         try:
             return run()

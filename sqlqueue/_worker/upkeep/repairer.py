@@ -76,7 +76,7 @@ class Repairer:
 
     def _has_to_search(self, now: float) -> bool:
         """
-        Idle workers alternate, and the one that has seen a stall follows it up.
+        Whether to search for stalls now. Idle workers alternate, but one that has seen a stall follows it up.
         """
         overview = self._status_query.overview
         if overview is None or self._sightings:

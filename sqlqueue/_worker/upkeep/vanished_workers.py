@@ -1,8 +1,8 @@
 """
 Cleans up after workers whose heartbeat has stopped.
 
-A host that vanishes closes no connection, so the server keeps the transactions of its handlers, with their locks, for
-hours. But a healthy worker looks the same while a handler holds the GIL.
+A machine that vanishes closes no connection, so the server keeps the transactions of its handlers, with their locks,
+for hours. But a healthy worker looks the same while a handler holds the GIL.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class _Suspect:
 
     name: str
     lock_timeouts: int
-    """This worker's count when it last checked."""
+    """This worker's count of lock timeouts at its last check."""
     is_cleared: bool = False
     """Nothing more can be done."""
     is_resting: bool = False
@@ -62,11 +62,11 @@ class _Suspect:
 @dataclass(eq=False)
 class VanishedWorkers:
     """
-    Ends a session when its worker's heartbeat has stopped, all leases of that worker have expired, and the session is
-    silent too. An expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
+    Ends another worker's database session once its heartbeat has stopped, all its leases have expired, and the session
+    is silent too. An expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
 
     While that worker holds a job that this one cannot take, it may still complete the job. Then a session is ended only
-    if it seems to hold somebody up.
+    if it seems to block others.
     """
 
     _name: str
@@ -76,14 +76,14 @@ class VanishedWorkers:
     _grace: Grace
     """For the outages that this worker has seen. `WATCHED_FOR` also covers one before its start."""
     session_silence: float = 20.0
-    """Seconds. A session that is being used does not belong to a host that has vanished."""
+    """Seconds. A session that is being used does not belong to a vanished machine."""
     _seen: dict[tuple[str, datetime], float] = field(default_factory=dict)
     """Since when each overdue heartbeat has been seen, without an error in between."""
     _suspects: dict[tuple[str, datetime], _Suspect] = field(default_factory=dict)
 
     def run(self) -> float | None:
         """
-        Check for overdue heartbeats. Returns the seconds until the next run, if that has to come sooner than usual.
+        Check for overdue heartbeats. Returns the seconds until the next call, if that must be sooner than usual.
         """
         database = self._database
         before = self._seen
@@ -112,7 +112,7 @@ class VanishedWorkers:
 
     def _clear(self, suspect: _Suspect, *, may_end: bool) -> None:
         """
-        Try to end a vanished worker's sessions.
+        Try to end a vanished worker's database sessions.
         """
         if not database_of(self._database.engine.dialect).locks_rows:
             suspect.is_cleared = True
@@ -185,7 +185,7 @@ class VanishedWorkers:
 
     def _in_the_way(self, suspect: _Suspect, silent: list[ServerSession], ids: Set[int]) -> list[ServerSession]:
         """
-        The silent sessions that hold somebody up. All of them, if work stays held up by a lock of unknown origin.
+        The silent sessions whose locks block others. All silent ones, if a lock of unknown origin keeps blocking work.
 
         Args:
             ids: those of all the overdue worker's sessions.
