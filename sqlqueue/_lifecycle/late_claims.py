@@ -10,7 +10,7 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from sqlqueue._database import has_steps
-from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.connections.fresh_reads import read_fresh, reads_may_lag
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import has_lease
 
@@ -27,7 +27,7 @@ def was_claimed_meanwhile(connection: sa.Connection, tables: Tables, *is_job: sa
         is_job: conditions that identify the job. Its id is not enough, as the caller may have changed to another
             database with USE.
     """
-    if not has_old_snapshot(connection):
+    if not reads_may_lag(connection):
         return False
     query = sa.select(tables.jobs.c.id).where(*is_job, has_lease(tables.jobs) | has_steps(tables.jobs))
     return read_fresh(connection, lambda other: other.scalar(query)) is not None

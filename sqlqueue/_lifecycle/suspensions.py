@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of
-from sqlqueue._database.connections.fresh_reads import has_old_snapshot, read_fresh
+from sqlqueue._database.connections.fresh_reads import read_fresh, reads_may_lag
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import SUSPENSIONS, has_lease
 from sqlqueue._driver.wait import lock_delayed, make_due, wake_suspended
@@ -57,7 +57,7 @@ def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | N
     """
     Wake a job that is suspended for a signal or a mailbox, in the sender's transaction. Returns its queue if woken.
     """
-    if has_old_snapshot(connection):
+    if reads_may_lag(connection):
         # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that
         # all pushes go into.
         query = sa.select(~has_lease(tables.jobs)).where(tables.jobs.c.id == id)

@@ -169,7 +169,7 @@ class RunSessions:
 
 def sessions_of(run: HandlerRun) -> RunSessions:
     """
-    Return a run's `RunSessions`. It is created on first use, as most runs need none.
+    Return the record of the sessions in which a run has enqueued. It is created on first use, as most runs need none.
     """
     sessions = run.sessions
     if not isinstance(sessions, RunSessions):

@@ -190,7 +190,7 @@ def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     table = tables.stored_schedules
     database = database_of(connection.dialect)
     deleting = sa.delete(table).where(table.c.name == name)
-    if not database.has_old_snapshots:
+    if not database.has_lagging_reads:
         return connection.execute(deleting).rowcount > 0
     # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the
     # row. So make sure that there is one.

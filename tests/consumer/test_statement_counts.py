@@ -60,7 +60,7 @@ def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: Ser
     put(observer, queue, 10)
     with statements_of(own_database(queue).engine) as sent:
         assert len(claim(queue, 10)) == 10
-    lanes = 1 if not kind.has_old_snapshots else 2  # one hop a lane, and one that finds no more
+    lanes = 1 if not kind.has_lagging_reads else 2  # one hop a lane, and one that finds no more
     assert len(sent) == lanes + (1 if kind.writes_two_tables else 2)
 
 

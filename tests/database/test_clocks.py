@@ -460,7 +460,7 @@ def test_sessions_may_write_dates_in_another_style(database: Database, queue: Qu
 def default_zone(server: Server, observer: Engine) -> Iterator[None]:
     """Let new sessions be in Kathmandu, because the role or the whole server is."""
     with observer.connect() as connection:
-        if database_of(observer.dialect).has_old_snapshots:
+        if database_of(observer.dialect).has_lagging_reads:
             before = connection.exec_driver_sql("SELECT @@GLOBAL.time_zone").scalar_one()
             change, back = "SET GLOBAL time_zone = '+05:45'", f"SET GLOBAL time_zone = '{before}'"
         else:
@@ -508,7 +508,7 @@ def teach(connection: Connection, name: str, changes: Mapping[datetime, timedelt
 
 def session_with_changes(server: Server, database: Database, observer: Engine, zone: str, changes: Mapping[datetime, timedelta]) -> Engine:
     """As `session_in`, for a zone that changes its clocks."""
-    if not database_of(observer.dialect).has_old_snapshots:
+    if not database_of(observer.dialect).has_lagging_reads:
         return session_in(database, zone)
     if server.instance is None:
         return session_in(database, "+01:00")  # who knows what zones it knows

@@ -43,7 +43,7 @@ def levels(engine: Engine, *wanted: str) -> list[str | None]:
     """Those of the levels at which callers can work side by side; SERIALIZABLE makes InnoDB lock whatever it reads."""
     if not database_of(engine.dialect).locks_rows:
         return [None]
-    return [level for level in wanted if level != "SERIALIZABLE" or not database_of(engine.dialect).has_old_snapshots]
+    return [level for level in wanted if level != "SERIALIZABLE" or not database_of(engine.dialect).has_lagging_reads]
 
 
 EachLevel = Callable[..., Iterator[Callers]]

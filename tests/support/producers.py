@@ -97,7 +97,7 @@ def inserts_at_server(connection: Connection, table: sa.Table) -> Callable[[], i
         traced: list[str] = []
         connection.connection.driver_connection.set_trace_callback(traced.append)  # type: ignore[union-attr]
         return lambda: sum(statement.startswith("INSERT") for statement in traced)
-    if server.has_old_snapshots:
+    if server.has_lagging_reads:
         names = "'Com_insert', 'Com_insert_select'"
 
         def inserts() -> int:
@@ -122,7 +122,7 @@ def wait_at_most(connection: Connection, seconds: int) -> Connection:
     dialect = connection.dialect
     if not database_of(dialect).locks_rows:
         connection.exec_driver_sql(f"PRAGMA busy_timeout = {seconds * 1000}")
-    elif database_of(dialect).has_old_snapshots:
+    elif database_of(dialect).has_lagging_reads:
         connection.exec_driver_sql(f"SET innodb_lock_wait_timeout = {seconds}")
     else:
         connection.exec_driver_sql(f"SET lock_timeout = '{seconds}s'")

@@ -208,7 +208,7 @@ class Database(ABC):
     """The id of the newest row is used again once it is deleted, except in the jobs table."""
     walks_dead_rows: ClassVar[bool] = False
     """A lookup reads every version of its row that an old snapshot keeps alive."""
-    has_old_snapshots: ClassVar[bool] = False
+    has_lagging_reads: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
     locks_duplicates: ClassVar[bool] = False
     """An INSERT that finds its key taken keeps a shared lock on that row. See `unique_key_mutex.py`."""

@@ -300,7 +300,7 @@ def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int
     """
     database = database_of(connection.dialect)
     ends = None if kept_for is None else after(kept_for)
-    looking = _look_whether_expired(tables, database.has_old_snapshots)
+    looking = _look_whether_expired(tables, database.has_lagging_reads)
     with key_mutex_for(connection, tables.keys) as mutex:
         for _ in range(KEY_ROUNDS):
             if database.insert_if_absent(connection, tables.keys, {"key": mutex.acquire(key), "expires_at": ends}):
@@ -324,7 +324,7 @@ def kept(tables: Tables) -> sa.ColumnElement[bool]:
 
 def _read_key(connection: sa.Connection, tables: Tables, key: str, exclusive: bool) -> KeyOwner | None:
     database = database_of(connection.dialect)
-    if database.has_old_snapshots or (exclusive and database.locks_rows):
+    if database.has_lagging_reads or (exclusive and database.locks_rows):
         return _read_locked(connection, tables, key, exclusive)
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
     if seen is None:

@@ -32,7 +32,7 @@ class Spellings(NamedTuple):
     """A push locks these, and writes the first if none is taken. Only a lock detects an uncommitted key."""
     read: Sequence[str] = ()
     """If one of these is taken, it is used instead, and no other is locked."""
-    rivals: Sequence[str] = ()
+    rechecked: Sequence[str] = ()
     """These are read after the locks were found free, since another push may have taken one by then."""
 
 

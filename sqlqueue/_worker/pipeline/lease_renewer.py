@@ -84,7 +84,7 @@ class LeaseRenewer:
         complete = True
         for part in in_groups(jobs):
             group = {held.delivery.id: held for held in part}
-            progress, started = _news_of(group)
+            progress, started = _updates_of(group)
             asked = self._clock()
             notes = Notes(progress, started, self._clock)
             leads = {id: held.delivery.lead for id, held in group.items() if held.delivery.lead is not None}
@@ -101,7 +101,7 @@ class LeaseRenewer:
         return complete
 
 
-def _news_of(jobs: dict[int, HeldJob]) -> tuple[dict[int, Progress], dict[int, float]]:
+def _updates_of(jobs: dict[int, HeldJob]) -> tuple[dict[int, Progress], dict[int, float]]:
     """
     The progress and the start times that a renewal writes, by job id.
     """

@@ -32,7 +32,7 @@ __all__ = ["Maintenance"]
 # Seconds between two runs of a task.
 PRUNE_EVERY = 10.0
 CLEAN_EVERY = 60.0
-STEP_PAUSE = 0.02  # between two parts of a sweep, so that others can take SQLite's write lock
+PART_PAUSE = 0.02  # between two parts of a sweep, so that others can take SQLite's write lock
 
 
 @dataclass(eq=False)
@@ -64,17 +64,17 @@ class Maintenance:
         keep_failed = self._keep_failed
         database = self._database
         sweeps = [
-            Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
+            Task("expired keys", CLEAN_EVERY, _in_parts(self._delete_expired_keys)),
             Task("expired holds", CLEAN_EVERY, partial(database.change, delete_expired_holds, self._grace)),
-            Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
-            Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
-            Task("old steps and signals", CLEAN_EVERY, _in_steps(StepSweeps(database).run)),
+            Task("old history", CLEAN_EVERY, _in_parts(partial(prune_statistics, database))),
+            Task("old finished jobs", PRUNE_EVERY, _in_parts(partial(prune_finished, database))),
+            Task("old steps and signals", CLEAN_EVERY, _in_parts(StepSweeps(database).run)),
             Task("old batches", CLEAN_EVERY, partial(database.change, delete_old_batches)),
             Task("old controls", CLEAN_EVERY, partial(database.change, delete_old_controls)),
             Task("old schedules", CLEAN_EVERY, partial(database.change, delete_old_schedules)),
         ]
         if keep_failed is not None:
-            sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
+            sweeps.append(Task("old failed jobs", PRUNE_EVERY, _in_parts(partial(prune_failed, database, keep_failed))))
         return sweeps
 
     def write_history(self) -> None:
@@ -111,5 +111,5 @@ class _SharedSweep:
         return self._pause
 
 
-def _in_steps(prune: Callable[[], bool]) -> Callable[[], float | None]:
-    return lambda: STEP_PAUSE if prune() else None
+def _in_parts(prune: Callable[[], bool]) -> Callable[[], float | None]:
+    return lambda: PART_PAUSE if prune() else None

@@ -431,7 +431,7 @@ def test_a_replacement_wakes_a_worker_that_waits_for_the_old_due_time(engine: En
 def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNumber) -> None:
     """Of a new key, of a job that waits, of one that runs."""
     server = database_of(engine.dialect)
-    expected = (1, 6, 7) if server.writes_two_tables else (5, 8, 7) if server.has_old_snapshots else (3, 4, 5)
+    expected = (1, 6, 7) if server.writes_two_tables else (5, 8, 7) if server.has_lagging_reads else (3, 4, 5)
     replacing = job.options(on_conflict="replace")
     costs = []
     for state in ("new", "waiting", "running"):

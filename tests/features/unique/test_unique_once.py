@@ -195,7 +195,7 @@ def test_a_snapshot_that_is_older_than_the_first_time_does_not_make_it_another(
 
 
 def _conflicts_with_what_is_newer(engine: Engine, level: str | None) -> bool:
-    return level in ("REPEATABLE READ", "SERIALIZABLE") and not database_of(engine.dialect).has_old_snapshots
+    return level in ("REPEATABLE READ", "SERIALIZABLE") and not database_of(engine.dialect).has_lagging_reads
 
 
 @pytest.mark.parametrize("found", ["nothing", "an expired key"])

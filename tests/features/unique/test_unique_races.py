@@ -116,7 +116,7 @@ def test_the_holders_settlement_goes_through_or_waits_for_the_callers_commit(
         assert not send_invoice.options(unique="one").push(caller, 2).created
         group = [Settlement(delivery, DONE) for delivery in deliveries]
         results = consumer_of(queue).writer.settle(group, worker="worker")
-        waits = database_of(engine.dialect).has_old_snapshots
+        waits = database_of(engine.dialect).has_lagging_reads
         assert results.blocked == ({held.id} if waits else set())
         assert results.settled == ({stranger.id} if waits else {held.id, stranger.id})
         caller.commit()
@@ -177,7 +177,7 @@ def test_a_holder_that_came_after_the_callers_snapshot_is_told_or_is_the_databas
 
 def assert_held_or_conflict(caller: Connection, job: JobOfNumber, held: Pushed) -> None:
     above_read_committed = caller.get_isolation_level() != "READ COMMITTED"
-    if above_read_committed and not database_of(caller.dialect).has_old_snapshots:
+    if above_read_committed and not database_of(caller.dialect).has_lagging_reads:
         with pytest.raises(DBAPIError) as caught:
             job.options(unique="one").push(caller, 2)
         assert is_conflict(caught.value)

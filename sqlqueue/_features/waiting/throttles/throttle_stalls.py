@@ -45,7 +45,7 @@ def stalled_throttles(
     next_free = read_next_free(connection, tables, infos, timer_set.worker)
     outdated = outdated_throttles(timer_set, infos, next_free, moment)
     found = {}
-    for key in sorted(infos, key=next_free.__getitem__):  # most overdue first, as a short run may repair only a few
+    for key in sorted(infos, key=next_free.__getitem__):  # most overdue first, as the repair may get to only a few
         throttle = infos[key].throttle
         if throttle in outdated or is_near(
             throttle, seconds_to_wait(throttle, next_free[key], moment), timer_set.timing
