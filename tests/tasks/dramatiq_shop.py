@@ -34,7 +34,15 @@ HOOKS = "after_process_boot before_worker_boot after_worker_boot before_worker_s
 for hook in [*HOOKS.split(), "after_worker_thread_boot", "before_worker_thread_shutdown"]:
     setattr(Hooks, hook, lambda *arguments, hook=hook: note(hook))
 
-layers = [Hooks(), middleware.AsyncIO(), middleware.TimeLimit(interval=50), middleware.ShutdownNotifications()]
+all_notified = threading.Event()
+
+
+class AfterNotifications(dramatiq.Middleware):
+    def before_worker_shutdown(self, broker, worker):
+        all_notified.set()
+
+
+layers = [Hooks(), middleware.AsyncIO(), middleware.TimeLimit(interval=50), middleware.ShutdownNotifications(), AfterNotifications()]
 if "dramatiq_prom_port" in os.environ:
     from dramatiq.middleware.prometheus import Prometheus
 
@@ -66,6 +74,9 @@ def hold():
         while not Path("go").exists():
             time.sleep(0.01)
         note("finished")
+    except middleware.Shutdown:
+        note("Shutdown")
+        all_notified.wait()  # Dramatiq's loop over the actors to notify fails if one of them ends meanwhile
     except middleware.Interrupt as interrupt:
         note(type(interrupt).__name__)
 
