@@ -36,7 +36,7 @@ from tests.support.cli import refused, run
 from tests.support.encryption import dump, key
 from tests.support.extras import hint_for
 from tests.support.internals import own_database, sweep_keys, tables_of
-from tests.support.rows import before_each, holding, lock_of
+from tests.support.rows import Trap, at_statement, before_each, holding, lock_of
 from tests.support.workers import PATIENCE, change, failures, jobs, make_due, work_off
 
 pytestmark = pytest.mark.sampled
@@ -649,15 +649,14 @@ def test_a_duplicate_is_found_that_was_pushed_by_name_after_the_job_that_was_see
     id = one.push(job.bind(7)).id
 
     def overtake(connection):
-        if not later:
-            later.append(None)
-            with Session(engine) as other, other.begin():
-                one.queue.delete(other, id)
-            with Session(engine) as other, other.begin():
-                later.append(by_name(other).id)
+        with Session(engine) as other, other.begin():
+            one.queue.delete(other, id)
+        with Session(engine) as other, other.begin():
+            later.append(by_name(other).id)
 
-    with Session(engine) as session, before_each(engine, "INSERT", overtake):
-        assert job.push(session, 7) == Pushed(later[1], created=False)
+    # The first statement sees the first job. The second would find it again or lock its key.
+    with Session(engine) as session, at_statement(engine, Trap(overtake, at=2), "sqlqueue_keys"):
+        assert job.push(session, 7) == Pushed(later[0], created=False)
 
 
 @pytest.mark.databases("postgresql")
