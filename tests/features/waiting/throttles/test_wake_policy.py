@@ -29,7 +29,7 @@ def test_a_worker_with_slow_ticks_wakes_jobs_earlier(tick, permits, lead):
     assert plan(1, tick=tick) == wake_policy.TickPlan(0, pytest.approx(1 - lead))
 
 
-def test_the_timing_follows_the_rounds_but_not_a_single_stall():
+def test_the_timing_follows_the_ticks_but_not_a_single_slow_one():
     timing = wake_policy.Timing()
     assert timing.after(30).tick == pytest.approx(0.05)
     for _ in range(20):
