@@ -195,7 +195,10 @@ class QueueSessions:
         Raises:
             NotConfigured: the queue cannot open async sessions.
         """
-        if self._from_factory(is_async=True) is not None:
+        try:
+            if self._from_factory(is_async=True) is not None:
+                return
+        except Exception:  # a factory function may need the running job, and any other error of it reaches that job
             return
         source = self._checked_async_source()
         if isinstance(source, OwnAsyncEngines):

@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 import sqlalchemy as sa
-from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import JobContext, NotTransactional, Queue, Worker, current_job
@@ -55,6 +55,17 @@ def test_a_handler_writes_and_pushes_on_the_shard_of_its_job(queue, write, engin
         core.options(shard=name).enqueue_now()
     queue.drain().assert_all_done()
     assert notes(engines) == {"eu": ["eu core", "eu saw 1"], "us": ["us core", "us saw 1"]}
+
+
+@pytest.mark.databases("sqlite")
+def test_a_worker_starts_with_a_function_that_needs_the_job_for_an_async_session(engines):
+    async_engines = {
+        name: create_async_engine(engine.url.set(drivername="sqlite+aiosqlite"), poolclass=sa.NullPool) for name, engine in engines.items()
+    }
+    with Queue(shards=engines, session_factory=lambda: AsyncSession(async_engines[current_job().shard])) as queue:
+        queue.job(name="write")(shop.write_async).options(shard="us").enqueue_now()
+        assert Worker(queue.shard("us"), max_jobs=1).run() == 0
+    assert notes(engines) == {"eu": [], "us": ["us written"]}
 
 
 @pytest.mark.databases("sqlite")
