@@ -489,11 +489,10 @@ def test_selectors_of_another_type_are_named(queue: Queue, selector: dict[str, A
 
 
 def test_all_methods_take_the_same_filters(queue: Queue, observer: Engine) -> None:
-    put(observer, queue, 2)
+    old, _ = put(observer, queue, 2)
     put(observer, queue, queue="mail", name="mail.send")
     put(observer, queue, queue="mail", name="mail.count")
-    old, *_ = fail(queue, limit=2)
-    for delivery in queue.claim("mail", limit=2):
+    for delivery in queue.claim(limit=4):
         queue.fail(delivery, "no")
     failed = tables_of(queue).failed
     week_ago = moment_of(observer) - timedelta(days=7)
