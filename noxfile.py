@@ -8,7 +8,11 @@ What a contributor types, and the same in CI:
     nox -s lint types schemas lowest    the rest of the gate, with `wheel`, `docs` and `chaos`
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
-    nox -s release                      everything, in parts; `nox -s "cases(3)"` repeats one, and `-- --lf` only its failed tests
+    nox -s release                      the verdict on a commit; `nox -s cases` repeats one part, and `-- --lf` only its failed tests
+    nox -s explore -- --minutes 60      the search for faults: new seeds, the newest dependencies and the long runs
+    nox -s dist                         the files to upload, into dist/
+    nox -s pin                          renew the pinned versions of the tests' dependencies
+    nox -s coverage                     which lines and functions the tests reach, into htmlcov/
     nox -s bench | chaos                measure; kill things
 """
 
@@ -18,6 +22,7 @@ import os
 import platform
 import re
 import shutil
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -50,23 +55,31 @@ RELAY_SMOKE = (
     "arrive_unchanged or around_a_refused or tls_checks or user_without or two_streams or close_the_channel or queue_url or line_break",
 )
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
-REGULAR = "not chaos and not release_only and not compatibility"
+REGULAR = "not chaos and not release_only and not explore and not compatibility"
+BEFORE_A_RELEASE = "not chaos and not explore"
 HARNESS = ("python", "-m", "tests.chaos.harness")
 MEMORY_TESTS = "tests/worker/process/test_memory.py"
 GALERA_TESTS = "tests/chaos/test_galera.py"
+CONSTRAINTS = "tests/constraints.txt"
+LOWEST_CONSTRAINTS = "tests/constraints-lowest.txt"
 
-# A release runs in parts of at most 30 minutes on two slow cores.
-CASE_PARTS = 30
-MATRIX_PARTS = 2
-MATRIX = {"oldest": ("3.11", "13", "8.0.21"), "middle": ("3.12", "16", "8.4"), "newest": ("3.15", "18", "9")}
+VERSIONS = {"oldest": ("3.11", "13", "8.0.21"), "middle": ("3.12", "16", "8.4"), "newest": ("3.15", "18", "9")}
 """The versions of Python, PostgreSQL and MySQL."""
-MATRIX_RUNS = {f"{name}-{part}": (*versions, part) for name, versions in MATRIX.items() for part in range(1, MATRIX_PARTS + 1)}
-LONG_CHAOS = {
-    **{database: f"--database {database}" for database in (*DATABASES, "postgresql-failover", "group-replication")},
-    "shards": "--database postgresql --shards 3",
-    "network-queue": "--database postgresql,mysql,mariadb --network --engines queue",
-    "network-application": "--database postgresql,mysql,mariadb --network --engines application",
+PYTHONS = nox.project.python_versions(PYPROJECT)
+STORMS = {
+    "sqlite": "--database sqlite --seed 218700395",
+    "postgresql": "--database postgresql --seed 1217",
+    "mysql": "--database mysql --seed 1217",
+    "mariadb": "--database mariadb --seed 1217",
+    "postgresql-failover": "--database postgresql-failover --seed 42",
+    "group-replication": "--database group-replication --seed 42",
+    "galera": "--database galera --seed 1218",
+    "citus": "--database citus --seed 42",
+    "shards": "--database postgresql --shards 3 --seed 42",
+    "network-queue": "--database postgresql,mysql,mariadb --network --engines queue --seed 1075243103",
+    "network-application": "--database postgresql,mysql,mariadb --network --engines application --seed 408775029",
 }
+"""The options of the chaos harness. Each seed but 42 has found a fault."""
 OUTAGE_DATABASES = ["postgresql", "mysql", "mariadb"]
 
 # A busy disk stalls databases for longer than the tests' short leases, so their files go to a RAM disk where there is a large one.
@@ -74,9 +87,24 @@ if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 1
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", "/dev/shm")
 
 
-def install(session: nox.Session, *groups: str) -> None:
+def install_pinned(session: nox.Session, *requirements: str) -> None:
+    """Install the pinned versions, so that a new release of a dependency fails no test, unless the newest ones are asked for."""
+    choice = os.environ.get("SQLQUEUE_TEST_DEPENDENCIES", "pinned")
+    if choice not in ("pinned", "newest"):
+        session.error(f"SQLQUEUE_TEST_DEPENDENCIES: expected pinned or newest, not {choice!r}")
+    # Upgrading only the named packages, as pip does, would leave the others at the pins of an earlier run.
+    upgrade = ["--upgrade"] if session.venv_backend == "uv" else ["--upgrade", "--upgrade-strategy=eager"]
+    versions = ["--constraint", CONSTRAINTS] if choice == "pinned" else upgrade
     # pip would spend most of its time compiling modules that no test imports.
-    session.install("--no-compile", "-e", ".[all]", *nox.project.dependency_groups(PYPROJECT, *groups))
+    session.install("--no-compile", *versions, *requirements)
+
+
+def requirements_of(*groups: str) -> tuple[str, ...]:
+    return nox.project.dependency_groups(PYPROJECT, *groups)
+
+
+def install(session: nox.Session, *groups: str) -> None:
+    install_pinned(session, "-e", ".[all]", *requirements_of(*groups))
 
 
 def run_pytest(session: nox.Session, *arguments: str, **environment: str | None) -> None:
@@ -114,18 +142,27 @@ def integration(session: nox.Session) -> None:
 def compatibility(session: nox.Session) -> None:
     """Whether programs and databases of the releases in tests/support/releases.py still work."""
     install(session, "test")
-    run_pytest(session, "tests/compatibility", "-m", "compatibility and not release_only", *IN_PARALLEL)
+    run_pytest(session, "tests/compatibility", "-m", "compatibility and not release_only and not explore", *IN_PARALLEL)
 
 
 @nox.session(reuse_venv=False)
 def wheel(session: nox.Session) -> None:
     """The four defining uses from a wheel that is built from the source distribution, with no extras but the drivers."""
-    session.install("build", "hatchling", "pytest", "pytest-asyncio")
+    install_pinned(session, *requirements_of("build"), "pytest", "pytest-asyncio")
     with tempfile.TemporaryDirectory() as folder:
         session.run("python", "-m", "build", "--no-isolation", "--outdir", folder)
         [built] = Path(folder).glob("*.whl")
-        session.install(f"{built}[postgresql,mysql]")
+        install_pinned(session, f"{built}[postgresql,mysql]")
     run_pytest(session, "tests/acceptance/test_defining_uses.py", SQLQUEUE_TEST_ROTATION=None, SQLQUEUE_TEST_REUSE="0")
+
+
+@nox.session
+def dist(session: nox.Session) -> None:
+    """Build the source distribution and the wheel into an empty dist/, and check that the package index can show them."""
+    install_pinned(session, *requirements_of("build", "upload"))
+    shutil.rmtree("dist", ignore_errors=True)
+    session.run("python", "-m", "build", "--no-isolation")
+    session.run("twine", "check", "--strict", *Path("dist").iterdir())
 
 
 def tests_on(database: str) -> None:
@@ -143,7 +180,7 @@ for name in DATABASES:
 @nox.session
 def lint(session: nox.Session) -> None:
     """Style, format and the layers of the package."""
-    session.install(*nox.project.dependency_groups(PYPROJECT, "lint"))
+    install_pinned(session, *requirements_of("lint"))
     session.run("ruff", "check")
     session.run("ruff", "format", "--check")
     session.run("lint-imports", "--no-cache")
@@ -161,34 +198,34 @@ def types(session: nox.Session) -> None:
 @nox.session
 def schemas(session: nox.Session) -> None:
     """Whether schemas/*.sql follow from the migrations; with --write, write them."""
-    session.install("-e", ".[all]")
+    install(session)
     session.run("python", "schemas/write.py", *session.posargs)
 
 
 @nox.session
 def docs(session: nox.Session) -> None:
     """The site of the documentation. A link that leads nowhere is an error."""
-    session.install(*nox.project.dependency_groups(PYPROJECT, "docs"))
+    install_pinned(session, *requirements_of("docs"))
     session.run("mkdocs", *(session.posargs or ["build"]), env={"NO_MKDOCS_2_WARNING": "1"})
 
 
-def lowest_versions() -> list[str]:
+def lowest_versions(session: nox.Session) -> list[str]:
     """Every direct dependency of pyproject.toml, pinned to its minimum version."""
     extras = PYPROJECT["project"]["optional-dependencies"]
     names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq", "sentry")
     clients = [client for name in names for client in extras[name]]
     wanted = [one for one in PYPROJECT["project"]["dependencies"] if "win32" not in one] + clients
-    return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]
+    pins = [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]
+    if loose := [pin for pin in pins if "==" not in pin]:
+        session.error(f"a dependency needs one floor, NAME>=VERSION: {', '.join(loose)}")
+    # The lowest click needs an old Flask, which fails with Werkzeug 3 but does not declare that.
+    return [*pins, "werkzeug<3"]
 
 
 @nox.session
 def lowest(session: nox.Session) -> None:
     """Does it work at all with the lowest versions that pyproject.toml admits? A part of the suite, on SQLite."""
-    pins = lowest_versions()
-    if loose := [pin for pin in pins if "==" not in pin]:
-        session.error(f"a dependency needs one floor, NAME>=VERSION: {', '.join(loose)}")
-    # The lowest click needs an old Flask, which fails with Werkzeug 3 but does not declare that.
-    session.install("-e", ".[all]", *pins, "werkzeug<3", *nox.project.dependency_groups(PYPROJECT, "test"))
+    session.install("--constraint", LOWEST_CONSTRAINTS, "-e", ".[all]", *lowest_versions(session), *requirements_of("test"))
     # Old releases may use what a newer Python deprecates; that is not ours to fix.
     lenient = ("-W", "ignore::DeprecationWarning")
     if has_paths(session):
@@ -199,9 +236,36 @@ def lowest(session: nox.Session) -> None:
 
 
 @nox.session
+def pin(session: nox.Session) -> None:
+    """Pin the newest dependencies of the tests, for all Pythons and systems. With `-- --no-upgrade`, only the missing ones."""
+    session.install("uv")
+    upgrade = session.posargs or ["--upgrade"]
+    command = ["uv", "pip", "compile", "pyproject.toml", "--all-extras", "--universal", "--python-version=3.11", *upgrade]
+    command += ["--quiet", "--no-annotate", "--custom-compile-command=nox -s pin"]
+    session.run(*command, *(f"--group={group}" for group in PYPROJECT["dependency-groups"]), f"--output-file={CONSTRAINTS}")
+    floors = Path(session.create_tmp(), "floors.txt")
+    floors.write_text("\n".join(lowest_versions(session)))
+    session.run(*command, str(floors), "--group=test", f"--output-file={LOWEST_CONSTRAINTS}")
+
+
+@nox.session
+def coverage(session: nox.Session) -> None:
+    """The lines and functions that the tests of `tests` and `integration` reach. Python 3.12 and newer measure it much faster."""
+    install(session, "test", "coverage")
+    session.run("coverage", "erase")
+    # The report is written even after a failure, as measuring slows down the tests that have a time limit.
+    try:
+        session.run("coverage", "run", "-m", "pytest", *IN_PARALLEL, *session.posargs)
+    finally:
+        session.run("coverage", "combine", "--quiet")
+        session.run("coverage", "report", "--skip-covered")
+        session.run("coverage", "html")
+
+
+@nox.session
 def bench(session: nox.Session) -> None:
     """Benchmarks against hand-written loops and other queues: -- --only sqlite --runs 1 --no-peers. Ten minutes."""
-    session.install("-e", ".[all]")
+    install(session)
     session.run("python", "-m", "benchmarks", *session.posargs)
 
 
@@ -216,26 +280,71 @@ def chaos(session: nox.Session) -> None:
 
 @nox.session(venv_backend="none")
 def release(session: nox.Session) -> None:
-    """Everything. The summary lists each part under the name that repeats it, and says why it was skipped."""
-    parts = ["lint", "types", "schemas", "docs", "lowest", "wheel"]
-    parts += [f"cases({part})" for part in range(1, CASE_PARTS + 1)]
-    parts += [f"matrix({name})" for name in MATRIX_RUNS]
-    parts += ["newer-mariadb", "sqs"]
-    parts += [f"{name}({database})" for name in ("chaos-cases", "memory") for database in DATABASES]
-    parts += [f"long-chaos({name})" for name in LONG_CHAOS]
+    """Whether this commit may be released. The summary lists each part under the name that repeats it, with its time."""
+    parts = ["lint", "types", "schemas", "docs", "workflows", "lowest", "wheel", "dist", "cases", "simulations", "bad-days", "sqs"]
+    parts += ["versions(oldest)", "versions(newest)", "newer-mariadb"]
+    parts += [f"readme({python})" for python in PYTHONS]
+    parts += [f"storm({name})" for name in STORMS]
     parts += [f"outages({database})" for database in OUTAGE_DATABASES]
-    parts += ["galera", "citus", "windows"]
+    parts += ["chaos-cases(postgresql)", "galera", "memory(sqlite)", "memory(postgresql)", "windows"]
     for part in parts:
         session.notify(part, posargs=[])
 
 
-@nox.session
-@nox.parametrize("part", [nox.param(part, id=str(part)) for part in range(1, CASE_PARTS + 1)])
-def cases(session: nox.Session, part: int) -> None:
-    """A part of all cases, on all four databases, and without the shortcuts that make tests cheaper."""
+@nox.session(venv_backend="none")
+def explore(session: nox.Session) -> None:
+    """Search for faults with new seeds, the newest dependencies and the long runs: -- --minutes 60 --only simulations,chaos,cases."""
+    session.run(sys.executable, "-m", "tests.exploring.search", *session.posargs)
+
+
+def run_on_all_databases(session: nox.Session, *paths: str) -> None:
     install(session, "test")
-    environment = only_on(*DATABASES) | {"SQLQUEUE_TEST_PART": f"{part}/{CASE_PARTS}", "SQLQUEUE_TEST_REUSE": "0"}
-    run_pytest(session, "-m", "not chaos", "-rfEs", *IN_PARALLEL, **environment)
+    run_pytest(session, "-m", BEFORE_A_RELEASE, "-rfEs", *IN_PARALLEL, *([] if has_paths(session) else paths), **only_on(*DATABASES))
+
+
+@nox.session
+def cases(session: nox.Session) -> None:
+    """All fixed cases on all four databases, except those of `simulations` and `bad-days`."""
+    run_on_all_databases(session, "--ignore=tests/simulation", "--ignore=tests/bad_days")
+
+
+@nox.session
+def simulations(session: nox.Session) -> None:
+    """The simulations and model tests, with all their fixed seeds and planted faults."""
+    run_on_all_databases(session, "tests/simulation")
+
+
+@nox.session(name="bad-days")
+def bad_days(session: nox.Session) -> None:
+    """Each of the manual's handlers on each bad day."""
+    run_on_all_databases(session, "tests/bad_days")
+
+
+def skip_without_micromamba(session: nox.Session) -> None:
+    if shutil.which("micromamba") is None:
+        session.skip("needs micromamba")
+
+
+def create_from_conda_forge(session: nox.Session, prefix: str, *packages: str) -> None:
+    options = ("--quiet", "--yes", "--override-channels", "--channel=conda-forge", f"--prefix={prefix}")
+    session.run("micromamba", "create", *options, *packages, external=True)
+
+
+@nox.session(venv_backend="none")
+def workflows(session: nox.Session) -> None:
+    """Check the workflows for GitHub Actions with actionlint."""
+    skip_without_micromamba(session)
+    with tempfile.TemporaryDirectory() as folder:
+        create_from_conda_forge(session, f"{folder}/tools", "actionlint", "shellcheck")
+        session.run(f"{folder}/tools/bin/actionlint", f"-shellcheck={folder}/tools/bin/shellcheck")
+
+
+@nox.session(venv_backend="none")
+@nox.parametrize("version", PYTHONS, ids=PYTHONS)
+def readme(session: nox.Session, version: str) -> None:
+    """The README's two commands, which test the core, with this Python from conda-forge."""
+    skip_without_micromamba(session)
+    session.run(".ci/readme", version, *session.posargs)
 
 
 @contextmanager
@@ -246,28 +355,26 @@ def server_folder() -> Iterator[str]:
         yield folder
 
 
-def run_on_other_versions(session: nox.Session, databases: list[str], prefixes: list[str], part: str | None = None) -> None:
-    """Run all but the slow tests, with the servers that are installed under these prefixes."""
+def run_on_other_versions(session: nox.Session, databases: list[str], prefixes: list[str]) -> None:
+    """Run the core and the races, with the servers that are installed under these prefixes."""
     path = os.pathsep.join([*(f"{prefix}/bin" for prefix in prefixes), os.environ["PATH"]])
     environment: dict[str, str | None] = {f"SQLQUEUE_TEST_{database.upper()}_URL": None for database in databases}
-    environment |= {"PATH": path, "SQLQUEUE_TEST_DATABASES": ",".join(databases), "SQLQUEUE_TEST_PART": part}
-    run_pytest(session, "-m", f"not slow and {REGULAR}", *IN_PARALLEL, **environment)
+    environment |= {"PATH": path, **only_on(*databases)}
+    run_pytest(session, "-m", f"every_version and {REGULAR}", *IN_PARALLEL, **environment)
 
 
 @nox.session(venv_backend="micromamba|none")
-@nox.parametrize(("python", "postgresql", "mysql", "part"), list(MATRIX_RUNS.values()), ids=list(MATRIX_RUNS))
-def matrix(session: nox.Session, postgresql: str, mysql: str, part: int) -> None:
-    """All but the slow tests with Python, SQLite, PostgreSQL and MySQL from conda-forge."""
-    if session.venv_backend != "micromamba":
-        session.skip("needs micromamba")
+@nox.parametrize(("python", "postgresql", "mysql"), list(VERSIONS.values()), ids=list(VERSIONS))
+def versions(session: nox.Session, postgresql: str, mysql: str) -> None:
+    """The core and the races with Python, SQLite, PostgreSQL and MySQL from conda-forge."""
+    skip_without_micromamba(session)
     install(session, "test")
     with server_folder() as folder:
         # One environment each, because old servers need old libraries.
         packages = {f"{folder}/postgresql": f"postgresql={postgresql}", f"{folder}/mysql": f"mysql-server={mysql}"}
         for prefix, package in packages.items():
-            options = ("--quiet", "--yes", "--override-channels", "--channel=conda-forge", f"--prefix={prefix}")
-            session.run("micromamba", "create", *options, package, external=True)
-        run_on_other_versions(session, ["sqlite", "postgresql", "mysql"], list(packages), f"{part}/{MATRIX_PARTS}")
+            create_from_conda_forge(session, prefix, package)
+        run_on_other_versions(session, ["sqlite", "postgresql", "mysql"], list(packages))
 
 
 def skip_without_apt(session: nox.Session) -> None:
@@ -277,7 +384,7 @@ def skip_without_apt(session: nox.Session) -> None:
 
 @nox.session(name="newer-mariadb")
 def newer_mariadb(session: nox.Session) -> None:
-    """All but the slow tests on MariaDB 11.8."""
+    """The core and the races on MariaDB 11.8."""
     skip_without_apt(session)
     install(session, "test")
     with server_folder() as folder:
@@ -303,53 +410,52 @@ def chaos_cases(session: nox.Session, database: str) -> None:
 @nox.session
 @nox.parametrize("database", DATABASES, ids=DATABASES)
 def memory(session: nox.Session, database: str) -> None:
-    """Whether a worker's memory stays flat over a million jobs."""
+    """Whether a worker's memory stays flat over 100,000 jobs, or as many as SQLQUEUE_CHAOS_JOBS says."""
     install(session, "test")
     run_pytest(session, "-m", "chaos", "-rP", MEMORY_TESTS, **only_on(database))
 
 
-@nox.session(name="long-chaos")
-@nox.parametrize("options", list(LONG_CHAOS.values()), ids=list(LONG_CHAOS))
-def long_chaos(session: nox.Session, options: str) -> None:
-    """Ten minutes of chaos. `-- --seed 42` repeats a seed."""
+@nox.session
+@nox.parametrize("name", list(STORMS), ids=list(STORMS))
+def storm(session: nox.Session, name: str) -> None:
+    """Two minutes of chaos with a fixed seed. `-- --minutes 10 --seed 7` changes both."""
+    if name == "galera":
+        skip_without_apt(session)
     install(session, "test")
-    session.run(*HARNESS, *options.split(), "--minutes", "10", *session.posargs)
+    if name == "citus":
+        skip_without_citus(session)
+    session.run(*HARNESS, *STORMS[name].split(), "--minutes", "2", *session.posargs)
+
+
+def skip_without_citus(session: nox.Session) -> None:
+    program = session.run("python", "-c", "from tests.support.citus import find_citus; print(find_citus() or '')", silent=True)
+    if not str(program).strip():
+        session.skip("Citus is not installed")
 
 
 @nox.session
 @nox.parametrize("database", OUTAGE_DATABASES, ids=OUTAGE_DATABASES)
 def outages(session: nox.Session, database: str) -> None:
-    """Every kind of outage that all workers share, with a short lease and with the default one."""
+    """Every kind of outage that all workers share, with a lease of ten seconds. `-- --lease 60` takes the default one."""
     install(session, "test")
-    for lease in ("10", "60"):
-        session.run(*HARNESS, "--outage", "--database", database, "--ways", "closed,dropped,stalled,replaced", "--lease", lease)
+    session.run(*HARNESS, "--outage", "--database", database, "--ways", "closed,dropped,stalled,replaced", "--seed", "42", *session.posargs)
 
 
 @nox.session
 def galera(session: nox.Session) -> None:
-    """Ten minutes of chaos and the forced races on a Galera cluster."""
+    """The forced races on a Galera cluster."""
     skip_without_apt(session)
     install(session, "test")
-    session.run(*HARNESS, "--database", "galera", "--minutes", "10")  # first, as it installs Galera
+    session.run(".ci/galera", "install", external=True)
     run_pytest(session, "-m", "chaos", GALERA_TESTS)
-
-
-@nox.session
-def citus(session: nox.Session) -> None:
-    """The tests of Citus and ten minutes of chaos, if the PostgreSQL that the tests find has that extension."""
-    install(session, "test")
-    program = session.run("python", "-c", "from tests.support.citus import find_citus; print(find_citus() or '')", silent=True)
-    if not str(program).strip():
-        session.skip("Citus is not installed")
-    run_pytest(session, "-m", "", "tests/database/test_citus.py")
-    session.run(*HARNESS, "--database", "citus", "--minutes", "10")
 
 
 @nox.session
 def windows(session: nox.Session) -> None:
     """Under Wine: the README's commands, the four defining uses on SQLite and PostgreSQL, and what differs on Windows."""
     skip_without_apt(session)
-    if platform.machine() != "x86_64" or shutil.which("micromamba") is None:
-        session.skip("needs x86-64 and micromamba")
-    session.install("-e", ".[postgresql]")
+    skip_without_micromamba(session)
+    if platform.machine() != "x86_64":
+        session.skip("needs x86-64")
+    install_pinned(session, "-e", ".[postgresql]")
     session.run("python", "-m", "tests.support.with_postgresql", ".ci/windows", *session.posargs)

@@ -5,11 +5,13 @@ A test that takes `server`, `database`, `engine`, `observer` or `queue` runs onc
 restricts them, SQLQUEUE_TEST_REQUIRE=postgresql,mysql turns a missing one into an error, `@pytest.mark.databases("mysql", "mariadb")`
 restricts one test. A test that stops a server or changes its settings is marked `own_server`: others may use the common one meanwhile.
 
-Three marks are added here, and CONTRIBUTING.md says which command runs them:
+These marks are added here, and CONTRIBUTING.md says which command runs them:
 
     integration    The test is `slow`, or uses a database server or one of `INTEGRATION_FIXTURES`. Other expensive tests set it themselves.
     core           A test of the folders in `levels.CORE` that is not `integration`.
-    release_only   A case that `any_database`, `sampled` or SQLQUEUE_TEST_ROTATION leaves out.
+    every_version  A test of those folders, or one about locks or races.
+    release_only   A case that `sampled` or SQLQUEUE_TEST_ROTATION leaves out.
+    explore        A repetition of an `any_database` test on a further database.
 
 SQLQUEUE_TEST_PART=2/5 runs the second of five parts of the selected cases.
 """
@@ -33,7 +35,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import cases_in_part, is_in_core, out_of_rotation
+from tests.support.levels import NOT_IN_GATE, cases_in_part, is_in_core, is_simulation, out_of_rotation, stays_on_every_server
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -50,7 +52,7 @@ pytest.register_assert_rewrite(*HELPERS.difference(sys.modules))
 INTEGRATION_FIXTURES = {"browser", "host", "site"}
 """They start processes."""
 
-NOT_FAST = {"integration", "slow", "compatibility", "chaos", "release_only"}
+NOT_FAST = {"integration", "slow", "compatibility", "chaos", "release_only", "explore"}
 KILLING = ("tests/chaos", "tests/processes", "test_poison.py", "test_limits_processes.py")
 TAKES_SHORTCUTS = os.environ.get("SQLQUEUE_TEST_REUSE") != "0"
 
@@ -169,9 +171,7 @@ def leave_to_release(items: list[pytest.Item]) -> None:
     for item in left_out(items):
         item.add_marker(pytest.mark.release_only)
     if rotation := os.environ.get("SQLQUEUE_TEST_ROTATION"):
-        candidates = {
-            item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & {"release_only", "skip"}
-        }
+        candidates = {item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & NOT_IN_GATE}
         for node_id in out_of_rotation(candidates, int(rotation)):
             candidates[node_id].add_marker(pytest.mark.release_only)
 
@@ -208,11 +208,15 @@ def pytest_itemcollected(item: pytest.Function) -> None:
         item.add_marker(pytest.mark.integration)
     elif is_in_core(item.nodeid) and not marks & NOT_FAST:
         item.add_marker(pytest.mark.core)
+    if is_in_core(item.nodeid) or stays_on_every_server(item.nodeid.partition("[")[0]):
+        item.add_marker(pytest.mark.every_version)
     if os.name != "posix" and "windows" not in marks and marks_of(item) & NOT_FAST:
         item.add_marker(pytest.mark.skip(reason="the tests of processes and servers need a POSIX system"))
     # A test that is not restricted has a run on the first database, so none drops out of the gate.
     if name and "any_database" in marks and not marks & {"databases", "every_database"} and name != item.config.stash[FIRST]:
-        item.add_marker(pytest.mark.release_only)
+        # These cases repeat nothing: a simulation has other seeds on each database, and a server has other drivers.
+        is_different = is_simulation(item.nodeid) or "drivers" in marks
+        item.add_marker(pytest.mark.release_only if is_different else pytest.mark.explore)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:

@@ -1,5 +1,5 @@
 """
-The length of the long chaos tests, and the processes that they kill.
+The length and the seed of the long chaos tests, and the processes that they kill.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 MINUTES = float(os.environ.get("SQLQUEUE_CHAOS_MINUTES", "1"))
+SEED = int(os.environ.get("SQLQUEUE_CHAOS_SEED", "42"))
 
 
 def children_of(*parents: int) -> list[int]:

@@ -4,7 +4,6 @@ Workers that are killed at random, again and again.
 
 from __future__ import annotations
 
-import os
 import random
 import signal
 import time
@@ -15,6 +14,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
+from tests.chaos.long_runs import MINUTES, SEED
 from tests.support.servers import Database
 from tests.support.sites import EXIT_PATIENCE, Site, site_on
 from tests.support.workers import failures, jobs
@@ -22,7 +22,6 @@ from tests.support.workers import failures, jobs
 pytestmark = pytest.mark.chaos
 
 JOBS = 5000
-MINUTES = float(os.environ.get("SQLQUEUE_CHAOS_MINUTES", "1"))
 ATTEMPTS = 1000  # a job may be unlucky often; none may be given up
 
 
@@ -33,9 +32,8 @@ def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> 
 
 
 def test_workers_killed_at_random_lose_nothing(site: Site) -> None:
-    seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    print(f"seed {SEED}")
+    chance = random.Random(SEED)
     site.use_write_ahead_log()
     ids = site.push("effect", JOBS, max_attempts=ATTEMPTS)
     workers = [site.start(concurrency=4, lease=2) for _ in range(4)]

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlqueue import Queue
 from tests.chaos.harness import arena_of
 from tests.chaos.long_jobs import JOBS, PAGES, pages
-from tests.chaos.long_runs import MINUTES, children_of
+from tests.chaos.long_runs import MINUTES, SEED, children_of
 from tests.support.hosts import Host, await_death
 from tests.support.servers import Server
 
@@ -29,9 +29,8 @@ BACKLOG = 15
 
 
 def test_every_page_is_written_once_and_no_process_is_left(server: Server, tmp_path: Path) -> None:
-    seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
-    dice, ids, blows = random.Random(seed), list[int](), Counter[str]()
-    print(f"seed {seed}")
+    dice, ids, blows = random.Random(SEED), list[int](), Counter[str]()
+    print(f"seed {SEED}")
     with arena_of(server.name, None, tmp_path) as arena:
         url = arena.urls[0]
         engine = sa.create_engine(url, poolclass=sa.NullPool, connect_args={"timeout": 60} if server.name == "sqlite" else {})

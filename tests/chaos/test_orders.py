@@ -4,7 +4,6 @@ The shop of examples/fulfilment under `sqlqueue work`, while its workers are kil
 
 from __future__ import annotations
 
-import os
 import random
 import re
 import time
@@ -16,6 +15,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
+from tests.chaos.long_runs import SEED
 from tests.chaos.order_checker import Checker
 from tests.support.hosts import Host
 from tests.support.workers import PATIENCE, jobs
@@ -56,13 +56,12 @@ def kill_workers(host, engine, customers, dice):
 @pytest.fixture
 def run(fresh_database, observer_of_shop, tmp_path, monkeypatch):
     def run(orders):
-        seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
-        print(f"seed {seed}")
+        print(f"seed {SEED}")
         monkeypatch.setenv("DATABASE_URL", fresh_database.url)
         with Queue(fresh_database.url) as queue, closing(Host(queue, fresh_database.url, tmp_path)) as host:
             assert host.python("-c", "from tests.chaos.orders import create_tables; create_tables()").wait() == 0
-            customers = host.python("-c", f"from tests.chaos.orders import buy; buy({orders}, {seed})")
-            kills, output = kill_workers(host, observer_of_shop, customers, random.Random(seed))
+            customers = host.python("-c", f"from tests.chaos.orders import buy; buy({orders}, {SEED})")
+            kills, output = kill_workers(host, observer_of_shop, customers, random.Random(SEED))
             assert customers.wait() == 0, customers.log
         checker = Checker(observer_of_shop, orders, output)
         senders = Counter(re.findall("sender: (held open|commit|rollback|deadlock)", customers.log))

@@ -21,7 +21,7 @@ import sqlalchemy as sa
 from celery import states
 from dramatiq.results import ResultFailure, ResultMissing
 
-from tests.chaos.long_runs import MINUTES
+from tests.chaos.long_runs import MINUTES, SEED
 from tests.chaos.tasks import CALM, JOURNAL, SLOW, Shop, orders
 from tests.support.brokers import Redis
 from tests.support.hosts import Host, await_death, descendants_of
@@ -181,8 +181,7 @@ def run(fresh_database, tmp_path, monkeypatch):
         pytest.skip("redis-server is not installed")
 
     def run(seconds: float, backend: str, command: str) -> Counter[str]:
-        seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
-        print(f"seed {seed}")
+        print(f"seed {SEED}")
         monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", "--lease 3")
         monkeypatch.setenv("CHAOS_REDIS", redis.url)
         monkeypatch.setenv("CHAOS_BACKEND", redis.url if backend == "redis" else f"db+sqlite:///{tmp_path}/results.db?timeout=60")
@@ -191,7 +190,7 @@ def run(fresh_database, tmp_path, monkeypatch):
             shop.queue.metadata.create_all(engine)
             orders.create(engine)
             shop.celery.backend.get_state("none")  # creates the tables of a database backend
-            blows = rage(host, seed, seconds, command)
+            blows = rage(host, SEED, seconds, command)
             checker = Checker(shop, engine, read_journal(tmp_path))
             violations = list(checker.violations())
         print(f"{fresh_database.name}, {backend}: {dict(counts := checker.counts() + blows)}")

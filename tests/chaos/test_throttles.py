@@ -17,7 +17,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Key, Queue
 from tests.chaos.harness import arena_of
-from tests.chaos.long_runs import MINUTES, children_of
+from tests.chaos.long_runs import MINUTES, SEED, children_of
 from tests.chaos.throttled_jobs import BULK, CALLS, POLL, RATE, TENANT_RATE, WRITES, writes
 from tests.support.hosts import Host
 from tests.support.workers import eventually
@@ -58,10 +58,9 @@ def replace_poll(engine, *, is_last):
 
 
 def test_rates_hold_no_job_is_stranded_and_the_last_version_is_written_last(server, tmp_path):
-    seed = int(os.environ.get("SQLQUEUE_CHAOS_SEED", random.randrange(10**6)))
-    dice, ids, blows, versions, pushed = random.Random(seed), [], Counter(), count(1), {}
+    dice, ids, blows, versions, pushed = random.Random(SEED), [], Counter(), count(1), {}
     journal = tmp_path / "starts"
-    print(f"seed {seed}")
+    print(f"seed {SEED}")
 
     def push_calls(connection):
         for job in dice.choices(CALLS, k=BACKLOG - queue.size("default")):

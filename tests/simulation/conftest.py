@@ -18,12 +18,12 @@ def simulate(
     def simulate(seed: int, kind: type[World] = World) -> World:
         restart_hang_timer()
         world = kind(tables, seed)
+        world.replay = f"SQLQUEUE_TEST_SEED={seed} pytest '{request.node.nodeid}' -m ''"
         try:
             world.run()
         except Exception as error:
             (file := tmp_path / "trace.txt").write_text("\n".join(trace := world.scheduler.trace), encoding="utf-8")
-            replay = f"SQLQUEUE_TEST_SEED={seed} SQLQUEUE_TEST_DATABASES={fresh_database.name} pytest {request.path} -m release_only"
-            error.add_note("\n".join(["", trace[0], "…", *trace[-TAIL:], "", f"The whole trace: {file}", f"Replay seed {seed}: {replay}"]))
+            error.add_note("\n".join(["", trace[0], "…", *trace[-TAIL:], "", f"The whole trace: {file}", f"Replay: {world.replay}"]))
             raise
         return world
 

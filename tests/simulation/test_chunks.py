@@ -6,8 +6,6 @@ How a chunk is split is up to the queue, so each call is judged as it happens. D
 
 from __future__ import annotations
 
-import os
-import secrets
 import sys
 from collections import Counter
 from contextlib import suppress
@@ -24,6 +22,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import BoundJob, Discard, Fail, Fixed, Key, LockTimeout, Queue, Release, batch
 from sqlqueue.testing import Clock, worker_dies
 from tests.simulation.everything import SETTINGS
+from tests.simulation.seeds import new_model_seed
 from tests.simulation.system import ALL, HOUR
 
 SIZE = 5
@@ -250,9 +249,8 @@ def test_chunks_keep_the_guarantees_of_single_jobs(queue: Queue, engine: Engine)
     explore(App(queue, engine), "fixed 0", operations=8)
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 def test_chunks_keep_the_guarantees_in_many_runs(queue: Queue, engine: Engine) -> None:
-    app, start = App(queue, engine), os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
-    print(f"SQLQUEUE_TEST_SEED={start}")
+    app, start = App(queue, engine), new_model_seed()
     for number in range(12):
         explore(app, f"{start} {number}", operations=12)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from hypothesis import HealthCheck, Phase, settings
+from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule, run_state_machine_as_test
 from sqlalchemy import Engine
@@ -19,6 +19,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Pushed, Queue, Release, StaleDelivery
+from tests.simulation.seeds import new_model_seed
 from tests.simulation.state import MAX_REPLACED
 from tests.support.internals import after, consumer_of, now, tables_of
 
@@ -473,13 +474,23 @@ def _counts(queue: str, jobs: Iterable[Job]) -> tuple[str, int, int, int, int]:
     return queue, pending, len(jobs) - pending - reserved, reserved, len(jobs)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("runs", [12, pytest.param(25, marks=pytest.mark.release_only)])
-def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine, runs: int) -> None:
+def run_machine(queue, engine, start, runs):
     looking = engine.execution_options(isolation_level="AUTOCOMMIT")
     handlers = Handlers(engine.url.render_as_string(hide_password=False))
+    machine = seed(start)(lambda: QueueMachine(queue, looking, handlers))
     try:
-        run_state_machine_as_test(lambda: QueueMachine(queue, looking, handlers), settings=settings(SETTINGS, max_examples=runs))
+        run_state_machine_as_test(machine, settings=settings(SETTINGS, max_examples=runs))
     finally:
         for one in (queue, *handlers.queues.values()):
             one.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("runs", [12, pytest.param(25, marks=pytest.mark.release_only)])
+def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine, runs: int) -> None:
+    run_machine(queue, engine, f"fixed {engine.name} {runs}", runs)
+
+
+@pytest.mark.explore
+def test_operations_with_new_seeds_leave_what_the_model_says(queue, engine):
+    run_machine(queue, engine, new_model_seed(), runs=25)

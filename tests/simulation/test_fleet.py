@@ -5,8 +5,6 @@ Idle workers share their work, and no job waits much longer for that. See README
 from __future__ import annotations
 
 import math
-import os
-import secrets
 from collections import Counter
 from dataclasses import replace
 from functools import partial
@@ -14,6 +12,7 @@ from functools import partial
 import pytest
 from greenlet import getcurrent
 
+from tests.simulation.seeds import new_seeds
 from tests.support.internals import News, change_listener, claim_policy, fleet_policy, poll_policy
 from tests.support.simulation.fleet.plans import FAULTS, KINDS, QUEUES, Member, Plan
 from tests.support.simulation.fleet.world import LONG, SETTLING, FleetWorld
@@ -22,7 +21,7 @@ from tests.support.simulation.world import TAIL
 ROUND = len(FAULTS) + 1
 """So many consecutive seeds have each fault once."""
 GATE_SEEDS = {"postgresql": range(2 * ROUND), "mariadb": range(3 * ROUND, 4 * ROUND)}
-RELEASE_SEEDS = 8 * ROUND
+NEW_SEEDS = 8 * ROUND
 SIZE = 8
 MAX_SLOWDOWN = 1.5
 """A fleet's median wait, as a multiple of one worker's."""
@@ -108,13 +107,9 @@ def test_an_idle_worker_starts_each_job_whatever_happens_to_the_others(run, serv
     assert [situation for situation in (*FAULTS, "burst") if not reached[situation]] == []
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 def test_an_idle_worker_starts_each_job_with_new_seeds(run):
-    if given := os.environ.get("SQLQUEUE_TEST_SEED"):
-        run(seed=int(given, 10 if given.isdigit() else 16))
-    else:
-        first = secrets.randbits(32)
-        check_seeds(run, range(first, first + RELEASE_SEEDS))
+    check_seeds(run, new_seeds(NEW_SEEDS))
 
 
 @pytest.mark.slow

@@ -5,7 +5,6 @@ Any mix of features and operations keeps the guarantees. See README.md in this f
 from __future__ import annotations
 
 import math
-import os
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -17,6 +16,7 @@ from hypothesis import seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from tests.simulation.everything import SETTINGS, Everything
+from tests.simulation.seeds import new_model_seed
 from tests.simulation.system import System
 from tests.support.servers import Server
 
@@ -57,8 +57,14 @@ def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callab
 
 
 @pytest.mark.release_only
+@pytest.mark.databases("mysql")
+@pytest.mark.parametrize("part", range(8))
+def test_the_seed_that_has_found_a_fault_finds_none(explore, part):
+    explore(f"d4a77574 {part}", runs=20, operations=40)
+
+
+@pytest.mark.explore
 @pytest.mark.parametrize("part", range(8))  # so that processes can share the work
 def test_many_long_runs_keep_the_guarantees(explore: Callable[..., None], part: int) -> None:
-    start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
-    print(f"SQLQUEUE_TEST_SEED={start}")
+    start = new_model_seed()
     explore(f"{start} {part}", runs=20, operations=40)

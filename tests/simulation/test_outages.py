@@ -2,17 +2,18 @@
 After an outage that all workers shared, a live worker keeps its jobs (W10). See README.md in this folder.
 """
 
-import os
-import secrets
 from collections import Counter
 
 import pytest
 
+from tests.simulation.seeds import new_seeds
 from tests.support.simulation.outages import JobsInOutage, StepsInOutage
 
 SEEDS = {"sqlite": 0, "postgresql": 101, "mysql": 202, "mariadb": 303}
 """The first one on each database."""
 MAX_SEEDS = 24
+SEEDS_FOR_A_FAULT = 100
+"""The rarest fault shows with about one seed in fifteen."""
 OUTAGES = ("refused outage", "silent outage")
 SITUATIONS = {
     JobsInOutage: (*OUTAGES, "death with jobs", *(f"{kind} in an outage" for kind in ("task", "order key", "limit", "series"))),
@@ -39,12 +40,10 @@ def test_live_workers_keep_their_jobs_in_all_situations(simulate, server, kind):
     pytest.fail(f"no seed has reached {missing}")
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 @pytest.mark.parametrize("kind", SITUATIONS)
 def test_live_workers_keep_their_jobs_with_new_seeds(simulate, kind):
-    given = os.environ.get("SQLQUEUE_TEST_SEED")
-    first = secrets.randbits(32)
-    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + MAX_SEEDS // 2):
+    for seed in new_seeds(MAX_SEEDS // 2):
         simulate(seed, kind)
 
 
@@ -66,5 +65,5 @@ def test_the_checks_notice_faults_in_outages(simulate, monkeypatch, fault):
     kind, target, replacement, promise = FAULTS[fault]
     monkeypatch.setattr(target, replacement)
     with pytest.raises(AssertionError, match=f"^({promise}) "):  # noqa: PT012
-        for seed in range(MAX_SEEDS):
+        for seed in range(SEEDS_FOR_A_FAULT):
             simulate(seed, kind)

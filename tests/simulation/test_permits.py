@@ -5,22 +5,20 @@ See README.md in this folder.
 
 from __future__ import annotations
 
-import os
-import secrets
 from collections import Counter
-from collections.abc import Iterator
-from itertools import count, islice
+from itertools import islice
 
 import pytest
 
+from tests.simulation.seeds import new_seeds
 from tests.support.internals import ticks
-from tests.support.simulation.permits.scenarios import SCENARIOS
+from tests.support.simulation.permits.scenarios import SCENARIOS, seeds_of
 from tests.support.simulation.permits.world import PermitWorld
 from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
 
 SEEDS = {"sqlite": 0, "postgresql": 150, "mysql": 300, "mariadb": 450}
 """The first one on each database."""
-MAX_SEEDS, RELEASE_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
+MAX_SEEDS, NEW_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
 MAIN_SITUATIONS = (
     *("permit by priority", "permit by turn", "skipped waiter", "two permits after a wait", "full chunk", "permit by worker"),
     *("start after a pause", "start after a deploy", "waiter removed by cancel", "death"),
@@ -34,10 +32,6 @@ SITUATIONS = (
     *("replacement of an abandoned job", "replacement of a transactional job", "several replacements"),
     *("freeze", "cut-off", "stop with jobs", "lost answer, applied", "lost answer, not applied"),
 )
-
-
-def seeds_of(scenario: str, first: int = 0) -> Iterator[int]:
-    return (seed for seed in count(first) if list(SCENARIOS)[seed % len(SCENARIOS)] == scenario)
 
 
 def simulate_until(situations, simulate, seeds):
@@ -69,14 +63,13 @@ def test_permits_and_replacements_keep_the_guarantees_on_each_server(simulate, s
 def test_permits_and_replacements_keep_the_guarantees_in_all_situations(simulate, server):
     seeds = range(SEEDS[server.name], SEEDS[server.name] + MAX_SEEDS)
     # The rarest situation needs a death in one scenario, which has only six of these seeds.
-    more = islice(seeds_of("replacements", seeds.stop), RELEASE_SEEDS)
+    more = islice(seeds_of("replacements", seeds.stop), 2 * len(SCENARIOS))
     simulate_until(SITUATIONS, simulate, [*seeds, *more])
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 def test_permits_and_replacements_keep_the_guarantees_with_new_seeds(simulate):
-    given, first = os.environ.get("SQLQUEUE_TEST_SEED"), secrets.randbits(32)
-    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + RELEASE_SEEDS):
+    for seed in new_seeds(NEW_SEEDS):
         simulate(seed, PermitWorld)
 
 

@@ -4,8 +4,6 @@ Each shard of a queue keeps the guarantees, whatever happens on the others. See 
 
 from __future__ import annotations
 
-import os
-import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -18,6 +16,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import current_job
 from tests.simulation.plans import BatchPlan, JobPlan, Planner
+from tests.simulation.seeds import new_model_seed
 from tests.simulation.shards import Database, Shard, ShardSystem
 from tests.simulation.system import Application, System
 from tests.support.apps.sharded_shop import sharded_sessions
@@ -91,10 +90,9 @@ def test_each_shard_keeps_the_guarantees_whatever_happens_on_the_others(database
         run(databases, f"fixed {server.name}", number, operations=6)
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 @pytest.mark.parametrize("part", range(8))  # each stays below the time after which a test counts as hung
 def test_many_long_runs_with_shards_keep_the_guarantees(databases: dict[str, Database], server: Server, part: int) -> None:
-    start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
-    print(f"SQLQUEUE_TEST_SEED={start}")
+    start = new_model_seed()
     for number in (2 * part, 2 * part + 1):
         run(databases, f"{start} {server.name}", number, operations=30)

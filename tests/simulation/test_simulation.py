@@ -4,12 +4,11 @@ Workers keep the guarantees, however their threads interleave and whatever happe
 
 from __future__ import annotations
 
-import os
-import secrets
 from collections import Counter
 
 import pytest
 
+from tests.simulation.seeds import new_seeds
 from tests.support.internals import FairLane, connection_reuse, search
 from tests.support.simulation.workloads import WORKLOADS
 from tests.support.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TAIL, TASK_SEEDS, first_of
@@ -24,7 +23,6 @@ KEYED = ("ordered", "limited")
 """The workloads that use the journal under an old snapshot."""
 JOURNAL_SEEDS = [seed for seed in OLD_SNAPSHOT_SEEDS if first_of(WORKLOADS, seed) in KEYED]
 GATE_JOURNAL_SEEDS = 2
-RELEASE_PARTS = 5
 SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
     *("fair key", "weighted queue", "key of an overdue job"),
@@ -191,14 +189,8 @@ def test_a_seed_replays_exactly(simulate, seed):
     assert trace() == first
 
 
-@pytest.mark.release_only
-@pytest.mark.parametrize("part", range(RELEASE_PARTS))
+@pytest.mark.explore
+@pytest.mark.parametrize("part", range(5))  # so that processes can share the work
 def test_workers_keep_the_guarantees_with_new_seeds(simulate, server, part):
-    if given := os.environ.get("SQLQUEUE_TEST_SEED"):
-        if part:
-            pytest.skip("the first part replays the seed")
-        simulate(int(given, 10 if given.isdigit() else 16))  # the seeds of the other model tests are hexadecimal
-        return
-    first = secrets.randbits(32)
-    for seed in range(first, first + len(SEEDS[server.name])):
+    for seed in new_seeds(len(SEEDS[server.name])):
         simulate(seed)

@@ -5,8 +5,6 @@ Jobs with steps keep the guarantees in the simulation, whatever happens to worke
 from __future__ import annotations
 
 import asyncio
-import os
-import secrets
 from collections import Counter
 from contextlib import suppress
 
@@ -14,12 +12,13 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue.errors import StaleDelivery
+from tests.simulation.seeds import new_seeds
 from tests.support.internals import end_waits_now, now, suspend, update_own_row
 from tests.support.simulation.steps.world import FlowWorld
 
 SEEDS = {"sqlite": 0, "postgresql": 100, "mysql": 200, "mariadb": 300}
 """The first one on each database."""
-MAX_SEEDS, RELEASE_SEEDS = 40, 30
+MAX_SEEDS, NEW_SEEDS = 40, 30
 KINDS = ("write", "call", "sleep", "signal", "receive", "join")
 MAIN_SITUATIONS = ("done with steps", "try after a backoff", "steps at once", "receive: returned", "forgotten write")
 MAIN_SITUATIONS += ("short sleep", "run with a changed argument")
@@ -71,10 +70,9 @@ def test_a_seed_with_async_handlers_replays_exactly(simulate):
     assert simulate(5, FlowWorld).scheduler.trace == first.scheduler.trace
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 def test_jobs_with_steps_keep_the_guarantees_with_new_seeds(simulate):
-    given, first = os.environ.get("SQLQUEUE_TEST_SEED"), secrets.randbits(32)
-    for seed in [int(given, 10 if given.isdigit() else 16)] if given else range(first, first + RELEASE_SEEDS):
+    for seed in new_seeds(NEW_SEEDS):
         simulate(seed, FlowWorld)
 
 

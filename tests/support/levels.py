@@ -1,5 +1,6 @@
 """
-Which cases run at which level: `nox` runs the core, the gate gives most tests one server in rotation, and a release runs everything.
+Which cases run at which level: `nox` runs the core, the gate gives most tests one server in rotation, a release runs all fixed cases,
+and `explore` the rest.
 """
 
 import re
@@ -10,6 +11,9 @@ from functools import cache
 from itertools import groupby
 
 DATABASE = re.compile(r"\b(sqlite|postgresql|mysql|mariadb)\b")
+
+NOT_IN_GATE = {"release_only", "explore", "skip"}
+"""A case with one of these marks has no place in a sample or a rotation."""
 
 CORE = ("acceptance/test_defining_uses.py", "model/*", "producer/*", "consumer/*", "worker/*", "execution/*", "lifecycle/*")
 """The way of a job from its push to its end."""
@@ -23,6 +27,7 @@ ON_EVERY_SERVER = (
     "acceptance/test_workers.py",
     "simulation/test_simulation.py",
     "simulation/test_permits.py",
+    "simulation/test_found_seeds.py",
     "producer/test_push_transactions.py",
     "database/test_dialects.py",
     "database/test_tables.py",
@@ -42,6 +47,10 @@ def is_among(file, patterns):
 
 def is_in_core(node_id):
     return is_among(node_id.partition("::")[0], CORE)
+
+
+def is_simulation(node_id):
+    return node_id.startswith("tests/simulation/")
 
 
 def stays_on_every_server(test):

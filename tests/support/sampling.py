@@ -5,6 +5,8 @@ Chooses the cases of a `sampled` test that run in the gate.
 import hashlib
 from collections import Counter, defaultdict
 
+from tests.support.levels import NOT_IN_GATE
+
 
 def sample(cases, name):
     """A few of the cases, which are tuples of parameter ids, that together have every value of every parameter."""
@@ -30,7 +32,7 @@ def left_out(items):
     tests = defaultdict(dict)
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}
-        is_candidate = "sampled" in marks and marks & {"integration", "compatibility"} and not marks & {"release_only", "skip"}
+        is_candidate = "sampled" in marks and marks & {"integration", "compatibility"} and not marks & NOT_IN_GATE
         if is_candidate and hasattr(item, "callspec"):
             tests[item.nodeid.partition("[")[0]][tuple(item.callspec._idlist)] = item
     for name, cases in tests.items():

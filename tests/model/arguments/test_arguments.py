@@ -639,13 +639,17 @@ json_values = st.recursive(
 
 
 @pytest.mark.integration
-@settings(max_examples=30, deadline=None, database=None)
-@given(json_values)
-def test_json_comes_back_equal_and_of_the_same_types(value: Any) -> None:
-    encode_untyped({"x": value})
-    text = to_json({"x": value})
-    assert text.isascii()
-    assert repr(from_json(text)["x"]) == repr(value)
+@pytest.mark.parametrize("examples", ["fixed", pytest.param("new", marks=pytest.mark.explore)])
+def test_json_comes_back_equal_and_of_the_same_types(examples: str) -> None:
+    @settings(max_examples=30, deadline=None, database=None, derandomize=examples == "fixed")
+    @given(json_values)
+    def check(value: Any) -> None:
+        encode_untyped({"x": value})
+        text = to_json({"x": value})
+        assert text.isascii()
+        assert repr(from_json(text)["x"]) == repr(value)
+
+    check()
 
 
 @pytest.mark.parametrize(

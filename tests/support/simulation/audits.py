@@ -9,6 +9,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from tests.support.internals import is_lost
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.history import LIMITS, TWO_SECONDS, Batch, Job, Run
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ def audit(world: World) -> None:
         _check_callbacks(world, batch)
 
 
+@best_effort
 def _check_lost(world: World, run: Run) -> None:
     lease, now = run.lease, world.scheduler.now
     worker, since = lease.worker, now - TWO_SECONDS
@@ -60,6 +62,7 @@ def _check_renewals(world: World, worker: Worker) -> None:
             assert now - max(lease.confirmed_at, run.started) < worker.lease / 3 + AT_ONCE, f"W1 more than a third is over of {lease}"
 
 
+@best_effort
 def _check_followers(world: World, worker: Worker) -> None:
     for job in world.history.queued.values():
         if (lease := job.lease) and lease.follows and lease.worker is worker and not lease.runs and worker.is_healthy(lease.claimed_at):
@@ -84,6 +87,7 @@ def check_exit(world: World, worker: Worker) -> None:
     assert worker.has_handed_back or worker.has_crashed or not worker.runs(), f"W4 {worker} exits while its handlers run"
 
 
+@best_effort
 def _check_free_slots(world: World, worker: Worker) -> None:
     """A worker with a free slot has started nothing for a while."""
     history, now = world.history, world.scheduler.now

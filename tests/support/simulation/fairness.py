@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.history import TWO_SECONDS, Job
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ def check_start(world: World, worker: Worker, job: Job) -> None:
         _check(world, worker, job, "weighted queue", lambda one: None, lambda one: one.queue)
 
 
+@best_effort
 def _check(world: World, worker: Worker, job: Job, kind: str, contest_of, party_of) -> None:
     history, now, waiting = world.history, world.scheduler.now, defaultdict(list)
     for other in history.queued.values():

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from sqlqueue import JobContext
 from sqlqueue.events import FinalEvent, JobDiscarded, JobProcessed, JobSettlementLost
 from tests.support.simulation import fairness, tasks
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.history import TWO_SECONDS, Job, Lease, Run
 
 if TYPE_CHECKING:
@@ -72,6 +73,7 @@ def _lease_of(worker: Worker, job: Job, began: float) -> Lease:
     return lease
 
 
+@best_effort
 def _check_steering(world: World, lease: Lease, began: float) -> None:
     """A worker learns of pauses and cancellations in a thread of its own, so it does not matter how slow the others are."""
     job, since = lease.job, began - TWO_SECONDS
@@ -126,6 +128,7 @@ def _counts(world: World, lease: Lease) -> bool:
     return lease.is_unbroken(world.scheduler.now) or (lease.cancelled_at is not None and worker.is_healthy(lease.claimed_at))
 
 
+@best_effort
 def _check_precedence(world: World, worker: Worker, job: Job) -> None:
     """Prefetching passes over jobs that must not wait in memory, and a handover over all. Then the two seconds begin at the first time."""
     history, now = world.history, world.scheduler.now

@@ -70,6 +70,8 @@ class World:
 
     def __init__(self, tables: Tables, seed: int) -> None:
         self.tables = tables
+        self.replay = f"seed {seed}"
+        """How to run this world again. The fixture `simulate` knows the whole command."""
         self._has_old_snapshot = seed in OLD_SNAPSHOT_SEEDS or (seed >= 2**16 and seed % 2 == 1)
         self.has_only_url = tables.dialect.name == "postgresql" and seed % 4 < 2
         """Then handlers use the queue's own engine, which passes connections from job to job."""
@@ -126,7 +128,7 @@ class World:
     def run(self) -> None:
         """
         Raises:
-            AssertionError: a promise is broken. The message begins with its label in the design.
+            AssertionError: a promise is broken. The message begins with its code.
         """
         self.tables.reset()
         with ExitStack() as self._stack:

@@ -158,13 +158,13 @@ def memory_held() -> float:
 
 
 @pytest.mark.chaos
-def test_memory_is_flat_over_a_million_jobs(crowd: Crowd, restart_hang_timer) -> None:
-    """W6, by the memory of the process."""
-    million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
+def test_memory_is_flat_over_many_jobs(crowd: Crowd, restart_hang_timer) -> None:
+    """W6, by the memory of the process. `nox -s explore` runs a million jobs."""
+    count = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "100000"))
     crowd.run(5_000)  # as large as the later rounds, because this process also holds the jobs of each push
     gc.collect()
     before, highest, ran = memory_held(), 0.0, 0
-    while ran < million:
+    while ran < count:
         restart_hang_timer()
         crowd.run(5_000)
         ran += 5_000 * len(ENDINGS)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.tables import Row
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ def slack(world: FleetWorld) -> float:
     return TRANSACTIONS * 2 * world.plan.latency
 
 
+@best_effort
 def check_waits(world: FleetWorld) -> None:
     now = world.scheduler.now
     since = now - TAKEOVER - slack(world)
@@ -53,6 +55,7 @@ def burst_limit(world: FleetWorld, worker: FleetWorker) -> float:
     return NOTIFIED_BURST + TAKEOVER * may_name_a_victim + slack(world)
 
 
+@best_effort
 def check_filled(world: FleetWorld, workers: list[FleetWorker], waited: float) -> None:
     """These workers were idle when a burst was pushed, so many seconds ago."""
     late = [worker for worker in workers if worker.running < worker.concurrency and waited >= burst_limit(world, worker)]

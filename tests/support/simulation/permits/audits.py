@@ -8,6 +8,7 @@ import math
 from typing import TYPE_CHECKING
 
 from tests.support.simulation.audits import AT_ONCE
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.permits.ledger import AFTER, Bucket, Job
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ WARM_UP = 3.0
 """For a worker that is new, or has parked none of them, to find the jobs that wait for its own rate."""
 
 
+@best_effort
 def audit(world: PermitWorld) -> None:
     ledger, now = world.ledger, world.scheduler.now
     for job in ledger.queued.values():

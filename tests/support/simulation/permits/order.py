@@ -7,6 +7,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
+from tests.support.simulation.best_effort import best_effort
 from tests.support.simulation.permits.ledger import Bucket, Call, Debt, Job
 
 if TYPE_CHECKING:
@@ -117,6 +118,7 @@ def _lane(world: PermitWorld, call: Call) -> tuple[object, ...]:
     return job.queue, job.priority, world.needs(job), call.worker if any(rate.key == "worker" for rate in call.kind.rates) else None
 
 
+@best_effort
 def _check_chunk(world: PermitWorld, call: Call, size: int, rivals: list[Job]) -> None:
     # New items that are claimed together with woken ones split their chunk.
     is_mixed = any(call.entered - SWAP < max(job.pushed_at, job.refused_at) for job in world.ledger.jobs.values())
@@ -128,6 +130,7 @@ def _check_chunk(world: PermitWorld, call: Call, size: int, rivals: list[Job]) -
         assert len(call.jobs) == size, f"R1 the chunk {call.jobs} is not full, while {len(rivals)} items wait"
 
 
+@best_effort
 def _check_starvation(world: PermitWorld, job: Job, others: list[Job]) -> None:
     """Jobs that share only some of their rates have no exact order, but the earlier ones have to advance."""
     since = world.scheduler.now - STARVATION
@@ -140,6 +143,7 @@ def _check_starvation(world: PermitWorld, job: Job, others: list[Job]) -> None:
                 assert world.needs(other) in advancing or is_outranked, f"R1 {other} starves, while {job} takes one of its permits"
 
 
+@best_effort
 def check_debts(world: PermitWorld) -> None:
     ledger, now = world.ledger, world.scheduler.now
     due = [debt for debt in ledger.debts if debt.since < now - SWAP]

@@ -4,8 +4,9 @@ The code of the application as values: its jobs and their middleware, before and
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from itertools import count
 from random import Random
 
 SKIP, SPACER = "skip", "spacer"
@@ -190,3 +191,7 @@ def unknown_name(random: Random) -> Scenario:
     rate = Rate("a", random.choice((0.3, 0.5)), key=random.choice(("worker", "worker", "text", "default", "function")))
     kept = Kind("plain", (rate,))
     return Scenario([kept, Kind("removed", (rate,))], [kept], backlog=60)
+
+
+def seeds_of(scenario: str, first: int = 0) -> Iterator[int]:
+    return (seed for seed in count(first) if list(SCENARIOS)[seed % len(SCENARIOS)] == scenario)
