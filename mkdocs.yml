@@ -126,3 +126,4 @@ nav:
       - contributing/patches.md
       - contributing/introspection.md
       - contributing/stored-values.md
+      - contributing/releasing.md
