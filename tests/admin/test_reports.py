@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Queue
+from sqlqueue import Queue, batch
 from sqlqueue.errors import OptionError
 from tests.support.internals import database_of, own_database
 from tests.support.rows import PATIENCE, change, expire, jobs_in, keys_in, moment_of, put, put_each, put_key, statements_of
@@ -99,6 +99,24 @@ def test_a_lease_in_its_grace_is_still_held(queue: Queue, observer: Engine, engi
 def test_an_empty_queue_is_not_listed(queue: Queue) -> None:
     assert queue.stats() == []
     assert queue.pending() == 0
+
+
+@pytest.mark.any_database
+async def test_an_async_search_filters_by_text_state_and_batch_and_returns_the_newest_first(queue):
+    send = queue.job(name="send")(lambda to: None)
+    with queue.begin() as session:
+        due = send.push(session, "anna").id
+        members = batch([send.bind("anna"), send.bind("bert")]).push(session).id
+        delayed = send.options(delay=3600).push(session, "anna").id
+
+    async def found(text, **filters):
+        return [job.id for job in await queue.search_async(text, **filters)]
+
+    [member] = await found("to=anna", batch=members)
+    assert await found("to=anna") == [delayed, member, due]
+    assert await found("to=anna", limit=2) == [delayed, member]
+    assert await found("to=anna", state="delayed") == [delayed]
+    assert await found("to=carl") == []
 
 
 def test_clearing_deletes_what_waits_and_never_what_is_held(queue: Queue, observer: Engine) -> None:

@@ -6,14 +6,18 @@ import subprocess
 import tempfile
 import urllib.request
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner, Result
+from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import demo
 from sqlqueue.cli import main
+from sqlqueue.testing import Clock
 from tests.support.cli_process import environment, program
+from tests.support.internals import demo_shop
 from tests.support.workers import PATIENCE, eventually
 
 
@@ -57,6 +61,28 @@ def test_a_broken_promise_ends_the_demo_with_an_error(monkeypatch: pytest.Monkey
     result = run_demo()
     assert result.exit_code == 1
     assert "Error: the demo has failed: jobs: expected 3, found 0" in result.output
+
+
+@pytest.mark.integration
+def test_the_shop_of_the_web_demo_counts_its_products_asks_for_a_review_and_reports_its_sales(tmp_path, monkeypatch):
+    """The running demo takes minutes to reach these jobs."""
+    shop = demo_shop()
+    monkeypatch.setattr(shop, "time", SimpleNamespace(sleep=lambda seconds: None))
+    with shop.queue as queue:
+        queue.reconfigure(engine := create_engine(f"sqlite:///{tmp_path}/shop.db"))
+        queue.metadata.create_all(engine)
+        with queue.begin() as session:
+            shop.place_order(session, shop.FIRST_ORDER)
+        at_once = queue.drain()
+        Clock(queue).advance(minutes=10)
+        queue.schedules.run("reports.sales")
+        later = queue.drain()
+    engine.dispose()
+    at_once.assert_all_done()
+    later.assert_all_done()
+    pages = [run.result for run in at_once if run.name == "catalog.import_page"]
+    assert (len(pages), [run.result for run in at_once if run.name == "catalog.count_products"]) == (40, [sum(pages)])
+    assert {run.name: run.result for run in later} == {"shop.ask_for_review": None, "reports.sales": {"orders": 1}}
 
 
 @pytest.mark.slow

@@ -100,6 +100,15 @@ class Probe(bootsteps.StartStopStep):
 if "bootstep" in USES:
     app.steps["worker"].add(Probe)
 
+if "pool_call" in USES:
+
+    @signals.worker_ready.connect(weak=False)
+    def call_the_pool(sender, **arguments):
+        try:
+            sender.controller.pool.apply_async(os.getpid)
+        except Exception as error:
+            note("pool_call", f"{type(error).__name__}: {error}")
+
 
 @app.task(name="about", bind=True)
 def about(self):

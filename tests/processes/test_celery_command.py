@@ -100,6 +100,13 @@ def test_signals_bootsteps_and_files_of_a_worker(shop, host):
     assert not (host.folder / "mail.pid").exists()
 
 
+def test_the_pool_refuses_a_call_and_the_worker_goes_on(shop, host):
+    shop.configure("pool_call")
+    shop.start()
+    assert host.notes("pool_call") == ["NotConfigured: on sqlqueue the worker's pool takes no calls: send a task instead"]
+    assert shop.call("about")["in_main_thread"]
+
+
 @with_control
 def test_django_gets_a_new_connection_and_sentry_reports_once(shop, host):
     shop.configure("django sentry")

@@ -14,6 +14,7 @@ from enum import Enum
 import pydantic
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from sqlqueue import ArgumentError, OptionError, Queue, RegistrationError, chain
 from sqlqueue.opentelemetry import instrument
@@ -162,13 +163,37 @@ def test_each_message_of_a_chunk_has_its_own_headers_and_trace(queue, events, br
 
 
 async def test_an_async_session_pushes(queue, database, broker):
-    from sqlalchemy.ext.asyncio import create_async_engine
-
     events, engine = queue.relay("events", broker), create_async_engine(database.url_with("aiosqlite"))
     async with engine.begin() as connection:
         await events.push_async(connection, "orders", 1, key="a")
     await engine.dispose()
     assert (queue.size("events"), broker.opened) == (1, [])
+
+
+async def test_a_message_commits_and_rolls_back_with_the_current_async_session(queue, database, events, broker):
+    engine = create_async_engine(database.url_with("aiosqlite"))
+    async with AsyncSession(engine) as session:
+        producer = Queue(current_session=lambda: session).relay("events", Scripted())
+        await producer.enqueue_async("orders", "rolled back")
+        await session.rollback()
+        pushed = await producer.enqueue_async("orders", {"order": 7}, key="a", headers={"tenant": "north"})
+        assert queue.get(pushed.id) is None
+        await session.commit()
+    await engine.dispose()
+    assert [(run.id, run.status) for run in await queue.drain_async()] == [(pushed.id, "done")]
+    [one] = broker.arrived
+    assert (one.topic, one.json(), one.key, one.headers) == ("orders", {"order": 7}, "a", {"tenant": "north"})
+
+
+async def test_async_code_enqueues_a_message_in_a_transaction_of_its_own(queue, events, broker):
+    pushed = await events.enqueue_now_async("orders", {"order": 7}, key="a", headers={"tenant": "north"})
+    assert [(run.id, run.status) for run in await queue.drain_async()] == [(pushed.id, "done")]
+    [one] = broker.arrived
+    assert (one.topic, one.json(), one.key, one.headers) == ("orders", {"order": 7}, "a", {"tenant": "north"})
+
+
+def test_a_relay_and_the_tombstone_are_shown_by_their_names(events):
+    assert (repr(events), repr(TOMBSTONE)) == ("<Relay events>", "TOMBSTONE")
 
 
 def test_the_testing_kit_needs_no_broker(queue, events, broker):

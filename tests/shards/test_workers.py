@@ -116,6 +116,21 @@ def test_two_signals_return_the_running_jobs_of_all_shards(queue):
     assert [queue.shard(name).size("default") for name in queue.shards] == [1, 1]
 
 
+def test_sigusr1_shows_the_running_jobs_of_all_shards(queue, caplog):
+    both_run = threading.Barrier(2)
+
+    @queue.job(name="wait", max_attempts=1)
+    def wait():
+        if both_run.wait(PATIENCE) == 0:
+            os.kill(os.getpid(), signal.SIGUSR1)
+        eventually(lambda: caplog.text.count("(wait) has been running for") == 2)
+
+    push_on_each(queue, "wait")
+    worker = Worker(queue, stop_when_empty=True)
+    assert (worker.run(), worker.summary.counts["done"]) == (0, 2)
+    assert ["wait (" in message for message in caplog.messages if "has been running for" in message] == [True, True]
+
+
 @pytest.mark.parametrize("on_this_loop", [True, False])
 async def test_async_handlers_of_all_shards_share_one_loop_and_lifespan(engines, on_this_loop):
     steps, loops = [], {}

@@ -290,6 +290,7 @@ __all__ = [
     "database_label",
     "database_of",
     "delay_after",
+    "demo_shop",
     "encode_untyped",
     "end_waits_now",
     "engines",
@@ -661,3 +662,10 @@ def hurry_periodic_work(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
 def is_lost(context: JobContext) -> bool:
     """`context.lost` for an onlooker. Reading the property would keep the run from completing its job."""
     return run_of(context).held.lost
+
+
+def demo_shop() -> Any:
+    """Imported on demand, because the import makes a queue and registers its jobs."""
+    from sqlqueue.demo import _shop
+
+    return _shop

@@ -213,6 +213,17 @@ def test_a_probe_fails_while_the_database_is_down_and_beat_waits(app, queue, dat
     assert [job.name for job in queue.find()] == ["tick"]
 
 
+def test_each_connect_asks_the_database_again(app, queue, database, tmp_path):
+    connection = app.connection()
+    connection.connect()
+    queue.reconfigure(f"sqlite:///{tmp_path}/missing/queue.db")
+    with pytest.raises(OperationalError):
+        connection.connect()
+    queue.reconfigure(database.url)
+    connection.connect()
+    assert connection.connected
+
+
 @pytest.mark.parametrize("in_memory", [False, True])
 def test_a_queue_for_unit_tests_connects(make_app, in_memory):
     attach(app := make_app(), Queue(sa.create_engine("sqlite://") if in_memory else None))

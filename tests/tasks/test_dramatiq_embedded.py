@@ -44,6 +44,13 @@ def test_a_worker_may_start_before_any_queue_is_declared(start, broker):
     assert (seen, worker.worker_threads, worker.consumers) == (["note", "later"], 8, {})
 
 
+def test_the_work_queue_is_empty_while_messages_wait(start, queue):
+    seen, worker = [], start()
+    worker.pause()
+    noting(seen).send()
+    assert (worker.work_queue.qsize(), queue.size("default"), seen) == (0, 1, [])
+
+
 def test_a_pause_waits_for_running_actors_and_priorities_order_the_rest(start):
     seen, worker = [], start(worker_threads=1)
 

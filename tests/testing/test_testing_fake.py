@@ -94,6 +94,14 @@ def test_a_predicate_sees_restored_arguments_defaults_and_options(send: Job[...,
     assert copy.deepcopy(second) == second != first
 
 
+def test_the_length_of_arguments_counts_defaults_and_no_options(send, shop):
+    bare = shop.job(name="bare")(lambda: None)
+    with shop.fake() as pushed:
+        send.options(delay=60).push(None, ORDER)
+        bare.options(delay=60).push(None)
+    assert [len(record.arguments) for record in pushed] == [3, 0]
+
+
 def test_a_parameter_comes_before_an_option_of_its_name(shop: Queue) -> None:
     @shop.job(name="route", queue="slow")
     def route(queue: str, items: list[int]) -> None: ...

@@ -419,6 +419,25 @@ def test_what_was_there_before_the_block_is_left_alone(queue, note, seen):
     assert [queue.get(id) for id in ids] == before
 
 
+def test_the_runs_are_shown_with_their_names_and_statuses(queue, note):
+    @queue.job(name="obsolete")
+    def obsolete():
+        raise Discard
+
+    with queue.inline() as ran:
+        assert repr(ran) == "<InlineRuns: none>"
+        with queue.begin() as session:
+            note.push(session, 1)
+            obsolete.push(session)
+    assert repr(ran) == "<InlineRuns: note done, obsolete discarded>"
+
+
+def test_a_post_says_that_it_needs_tables():
+    queue = Queue(create_engine("sqlite://"))
+    with queue.inline(), queue.begin() as session, pytest.raises(NotConfigured, match=r"mailboxes need .*create_all"):
+        queue.post(session, "chat", "hello")
+
+
 def test_a_chain_says_that_it_needs_tables():
     queue = Queue(create_engine("sqlite://"))
     job = queue.job(name="job")(lambda: None)

@@ -5,7 +5,7 @@ Jobs with steps in the tests of an application.
 from __future__ import annotations
 
 import asyncio
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
@@ -80,6 +80,23 @@ def test_a_handler_that_is_called_directly_runs_plain_steps_and_skips_sleeps():
     for call in (lambda: context.step("write", write, "a"), lambda: context.wait_for("paid"), lambda: context.join("children", [])):
         with pytest.raises(RuntimeError, match="push the job and call queue"):
             call()
+
+
+async def test_an_async_handler_that_is_called_directly_skips_sleeps_and_cannot_wait_for_others():
+    @Queue().job(name="flow")
+    async def flow(context: JobContext, then):
+        await context.sleep_async("nap", timedelta(days=7))
+        await context.sleep_async("until", datetime.now(UTC) + timedelta(days=7))
+        return await then(context)
+
+    assert await flow(lambda context: context.step_async("sum", sum, [1, 2])) == 3
+    for name, wait in {
+        "wait_for": lambda context: context.wait_for_async("paid"),
+        "receive": lambda context: context.receive_async("answer", "chat"),
+        "join": lambda context: context.join_async("children", []),
+    }.items():
+        with pytest.raises(RuntimeError, match=rf"{name}\(\) needs the queue.*push the job and call queue"):
+            await flow(wait)
 
 
 @pytest.mark.any_database

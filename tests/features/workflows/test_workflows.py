@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
-from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Discard, Fail, Fixed, Job, JobContext, OptionError, Queue, batch, chain, current_job
@@ -384,6 +384,26 @@ def test_a_running_member_adds_others(queue: Queue, step: Job[[str], None], seen
     assert seen == ["a", "b", "success"]
     with queue.begin() as session, pytest.raises(OptionError, match=f"does not run in a member of batch {id}"):
         queue.batches.add(session, id, bind(step, "c"))
+
+
+@pytest.mark.parametrize("kind", ["session", "connection"])
+async def test_a_running_member_adds_others_in_an_async_transaction(queue, step, seen, database, kind):
+    engine = create_async_engine(sa.make_url(database.url).set(drivername=ASYNC_DRIVERS[database.name][0]), poolclass=sa.NullPool)
+
+    @queue.job(name="spread")
+    async def spread(context: JobContext):
+        async with AsyncSession(engine) if kind == "session" else engine.connect() as session:
+            assert await queue.batches.add_async(session, context.batch, bind(step, "rolled back")) == 1
+            await session.rollback()
+            assert await queue.batches.add_async(session, context.batch, bind(step, "a", "b")) == 2
+            await session.commit()
+            with pytest.raises(OptionError, match=f"does not run in a member of batch {context.batch + 1}"):
+                await queue.batches.add_async(session, context.batch + 1, bind(step, "stranger"))
+
+    id = push(queue, batch([spread.bind()], on_success=step.bind("success")))
+    (await queue.drain_async()).assert_all_done()
+    state = queue.batches.get(id)
+    assert (state.total, state.succeeded, seen) == (3, True, ["a", "b", "success"])
 
 
 def test_finished_batches_can_be_forgotten_and_are_after_a_month(queue: Queue, step: Job[[str], None]) -> None:
