@@ -255,7 +255,8 @@ def coverage(session: nox.Session) -> None:
     session.run("coverage", "erase")
     # The report is written even after a failure, as measuring slows down the tests that have a time limit.
     try:
-        session.run("coverage", "run", "-m", "pytest", *IN_PARALLEL, *session.posargs)
+        # Coverage misses the children of the tests' fork server, which is one of their shortcuts.
+        session.run("coverage", "run", "-m", "pytest", *IN_PARALLEL, *session.posargs, env={"SQLQUEUE_TEST_REUSE": "0"})
     finally:
         session.run("coverage", "combine", "--quiet")
         session.run("coverage", "report", "--skip-covered")
