@@ -21,7 +21,8 @@ from tests.support.callers import until_it_commits
 from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, now, own_database, registry_of, tables_of
 from tests.support.producers import ORDERS, job_ids, key_names, make_orders
 from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, can_lock_rows, conflicts, expire, jobs_in, keys_in, raising
-from tests.support.workers import Gate, eventually, jobs, make_due, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import Gate, eventually, held_at, jobs, make_due, work_off, working
 
 servers_only = pytest.mark.databases("postgresql", "mysql", "mariadb")
 Handler = Callable[[JobContext, int], Any]
@@ -66,14 +67,16 @@ def test_pushes_during_a_run_leave_one_job_that_waits_for_its_place(queue: Queue
     gate = Gate()
     register(queue, lambda context, number: gate.pass_through(), limit=1)
     running = push(queue)
-    with working(queue, concurrency=4):
-        gate.await_arrivals()
-        waiting = push(queue)
-        eventually(lambda: queue.get(waiting.id).available_at is None, "it is parked")
-        assert push(queue) == Pushed(waiting.id, created=False)
-        assert [row["id"] for row in jobs(observer, queue)] == [running.id, waiting.id]
-        gate.open()
-        gate.await_arrivals()
+    with SteppedWorker(queue, concurrency=4) as worker:
+        with held_at(gate, worker):
+            worker.stalled.add("slots")  # a second run would block this thread at the gate
+            waiting = push(queue)
+            worker.run_until(lambda: queue.get(waiting.id).available_at is None, within=1)
+            assert push(queue) == Pushed(waiting.id, created=False)
+            assert [row["id"] for row in jobs(observer, queue)] == [running.id, waiting.id]
+        worker.stalled.remove("slots")
+        worker.run_until(lambda: worker.counts["done"] == 2, within=1)
+    assert jobs(observer, queue) == []
 
 
 def later(context: JobContext) -> Iterator[None]:

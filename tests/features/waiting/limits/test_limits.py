@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -57,22 +57,24 @@ def test_the_slot_of_a_job_that_fails_for_its_workers_death_is_passed_on_within_
 
 
 def test_each_key_has_its_places(queue: Queue, observer: Engine) -> None:
-    running: dict[str, Running] = defaultdict(Running)
-    gate = Gate()
+    running: list[str] = []
+    at_once: list[Counter[str]] = []
 
     @queue.job(name="job", limit=2, limit_key=lambda context: context.arguments["tenant"])
-    def job(context: JobContext, tenant: str) -> None:
-        gate.pass_through()
-        running[tenant](context)
+    def job(tenant: str) -> None:
+        running.append(tenant)
+        at_once.append(Counter(running))
+        worker.advance(0.1)  # whatever may start meanwhile does so
+        running.remove(tenant)
 
     with queue.begin() as session:
         for number in range(12):
             job.push(session, f"tenant {number % 3}")
-    with working(queue, concurrency=12):
-        gate.await_arrivals(6)
-        gate.open()
-        wait_until_empty(observer, queue)
-    assert [one.most <= 2 for one in running.values()] == [True] * 3
+    worker = SteppedWorker(queue, concurrency=12, stop_when_empty=True)
+    assert worker.run() == {"done": 12}
+    assert {"tenant 0": 2, "tenant 1": 2, "tenant 2": 2} in at_once
+    assert max(max(counts.values()) for counts in at_once) == 2
+    assert jobs(observer, queue) == []
 
 
 def test_a_key_is_one_jobs_own_unless_it_is_shared(queue: Queue, observer: Engine) -> None:
