@@ -136,6 +136,11 @@ def make_due(observer: Engine, queue: Queue) -> None:
         connection.execute(waiting.values(available_at=now()))
 
 
+def refuse_instead_of_waiting(queue: Queue) -> None:
+    """Let SQLite tell the queue at once that the file is locked, as it otherwise does after a wait in real time."""
+    event.listen(own_database(queue).engine, "checkout", lambda connection, *rest: connection.execute("PRAGMA busy_timeout = 0"))
+
+
 def can_lock_rows(engine: Engine) -> bool:
     return database_of(engine.dialect).locks_rows
 

@@ -25,11 +25,10 @@ from tests.support.internals import (
     has_claimed,
     outage_clock,
     own_database,
-    shorten_lock_waits,
     supervisor_of,
 )
 from tests.support.process_list import process_table
-from tests.support.rows import Trap, apply_and_lose, at_statement, in_threads, lose
+from tests.support.rows import Trap, apply_and_lose, at_statement, in_threads, lose, refuse_instead_of_waiting
 from tests.support.servers import Database, Server, free_port
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import (
@@ -328,26 +327,21 @@ def test_a_pool_that_is_empty_for_a_while_is_survived(queue: Queue, database: Da
     tight.close()
 
 
-def test_a_write_lock_held_longer_than_anybody_waits(
-    queue: Queue, engine: Engine, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_write_lock_held_longer_than_anybody_waits(queue: Queue, engine: Engine, caplog: pytest.LogCaptureFixture) -> None:
     """Only where one lock is for the whole database; elsewhere nothing of ours is locked by it."""
-    shorten_lock_waits(monkeypatch)
-    ran = threading.Event()
-    queue.job(name="noop")(ran.set)
+    queue.job(name="noop")(lambda: None)
     push(queue, "noop")
     sqlite = engine.dialect.name == "sqlite"
     with engine.connect() as connection:
         if sqlite:
+            refuse_instead_of_waiting(queue)
             connection.exec_driver_sql("BEGIN IMMEDIATE")
-        with working(queue) as worker:
-            if sqlite:
-                eventually(lambda: "trouble with the database" in caplog.text)
+        with SteppedWorker(queue, is_embedded=True) as worker:
+            worker.advance(0)
+            assert ("trouble with the database" in caplog.text) == sqlite
             connection.rollback()
-            assert ran.wait(PATIENCE)
-            worker.stop(PATIENCE)
-            assert worker.summary is not None
-            assert worker.summary.counts == {"done": 1}
+            worker.run_until(lambda: worker.counts, within=5)
+    assert worker.counts == {"done": 1}
 
 
 @SERVERS

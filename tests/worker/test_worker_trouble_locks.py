@@ -16,8 +16,8 @@ from sqlalchemy import Engine, create_engine, make_url
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.testing import Clock
-from tests.support.internals import is_lost, own_database, shorten_lock_waits, tables_of, transactions
-from tests.support.rows import before_each, can_lock_rows, holding, lock_of
+from tests.support.internals import is_lost, own_database, tables_of
+from tests.support.rows import before_each, can_lock_rows, holding, lock_of, refuse_instead_of_waiting
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, held_at, jobs, push, working
@@ -47,10 +47,8 @@ def locked_by_another_process(database: Database) -> Iterator[None]:
 
 
 @pytest.fixture
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two short waits for the lock, and then the worker has to cope."""
-    monkeypatch.setattr(transactions, "TRIES", 2)
-    shorten_lock_waits(monkeypatch)
+def impatient(queue: Queue) -> None:
+    refuse_instead_of_waiting(queue)
 
 
 @pytest.mark.databases("sqlite")
