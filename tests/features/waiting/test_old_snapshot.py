@@ -55,6 +55,15 @@ def busy(queue, observer, snapshot):
     return register
 
 
+def age_entries(observer, queue, seconds):
+    """The name of an entry in the journal ends with the microsecond at which it was written."""
+    table, digits = tables_of(queue).keys, journal.DIGITS
+    with observer.connect() as connection:
+        for key in connection.scalars(sa.select(table.c.key).where(table.c.key.startswith("journal:"))).all():
+            written = int(key[-digits:]) - int(seconds * 1_000_000)
+            connection.execute(sa.update(table).where(table.c.key == key).values(key=f"{key[:-digits]}{written:0{digits}d}"))
+
+
 @pytest.mark.parametrize("kind", ["ordered", "limited", "chunked"])
 def test_a_job_reads_no_more_after_many_have_passed(fresh_database, kind):
     with Queue(fresh_database.url) as queue, old_snapshot(fresh_database.url):
@@ -197,7 +206,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
             snapshot.close()
             monkeypatch.setattr(*NO_SNAPSHOT)
         elif reason == "the key is idle":
-            monkeypatch.setattr(journal, "IDLE_SECONDS", 0)
+            age_entries(observer, queue, journal.IDLE_SECONDS + 1)
         elif reason == "it is switched off":
             request.getfixturevalue("upgraded")
         else:
