@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
+from concurrent.futures import Executor, Future, wait
 from contextlib import ExitStack
 from threading import Barrier
 from typing import TypeVar
@@ -18,7 +19,7 @@ from sqlqueue import Job, Key, Pushed, Queue
 from tests.support.internals import database_of, tables_of
 from tests.support.process_list import process_table
 from tests.support.producers import ORDERS, is_conflict, wait_at_most
-from tests.support.workers import PATIENCE
+from tests.support.workers import PATIENCE, eventually
 
 T = TypeVar("T")
 
@@ -90,6 +91,28 @@ def until_it_commits(caller: Connection, work: Callable[[], T]) -> tuple[T, int]
             if not is_conflict(error):
                 raise
     raise AssertionError("twenty conflicts in a row")
+
+
+def start_waiting(pool: Executor, observer: Engine, caller: Connection, work: Callable[[], T]) -> Future[T]:
+    """Start the caller's work in a thread, and return when it waits for a lock."""
+    if not database_of(caller.dialect).locks_rows:
+        future = pool.submit(work)
+        wait([future], A_MOMENT)  # SQLite does not show who waits. It has no snapshots here, so a late start has the same result.
+    else:
+        is_postgresql = caller.dialect.name == "postgresql"
+        session = caller.scalar(sa.select(sa.func.pg_backend_pid() if is_postgresql else sa.func.connection_id()))
+        caller.rollback()  # the work has to be the first statement of its transaction
+
+        def is_blocked() -> bool:
+            if not is_postgresql:
+                return is_waiting(observer, session)
+            with observer.connect() as connection:
+                return bool(connection.scalar(sa.select(sa.func.pg_blocking_pids(session))))
+
+        future = pool.submit(work)
+        eventually(lambda: future.done() or is_blocked(), "it waits for a lock")
+    assert not future.done(), f"it has not waited: {future.result()}"
+    return future
 
 
 def is_waiting(observer, session):

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine
 
 from sqlqueue import Delivery, Pushed, Queue
-from tests.support.callers import A_MOMENT, EachLevel, JobOfNumber, each_level, take_a_snapshot, until_it_commits
+from tests.support.callers import A_MOMENT, EachLevel, JobOfNumber, each_level, start_waiting, take_a_snapshot, until_it_commits
 from tests.support.internals import DONE, Settlement, consumer_of, own_database, tables_of
 from tests.support.producers import ORDERS, job_ids, key_names, make_orders
 from tests.support.rows import PATIENCE, Trap, at_commit, can_lock_rows, claims_commit, jobs_in, keys_in, make_due
@@ -268,16 +268,14 @@ def test_a_push_with_a_snapshot_from_before_the_claim_is_a_new_job_or_the_databa
 
 @pytest.mark.parametrize("first_commits", [True, False])
 def test_the_second_replacing_push_waits_for_the_first_and_has_the_last_word(
-    first_commits: bool, at_each_level: EachLevel, engine: Engine, queue: Queue, replacing: JobOfNumber
+    first_commits: bool, at_each_level: EachLevel, engine: Engine, observer: Engine, queue: Queue, replacing: JobOfNumber
 ) -> None:
     for callers in at_each_level():
         held = committed(engine, replacing)
         first, second = callers.new(), callers.new(patience=10)
         assert not replacing.push(first, 2).created
         with ThreadPoolExecutor(1) as pool:
-            pushing = pool.submit(push_again_after_conflicts, replacing, second, 3)
-            with pytest.raises(NotYet):
-                pushing.result(A_MOMENT)
+            pushing = start_waiting(pool, observer, second, partial(push_again_after_conflicts, replacing, second, 3))
             if first_commits:
                 first.commit()
             else:

@@ -5,8 +5,8 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
-from concurrent.futures import TimeoutError as NotYet
 from datetime import timedelta
+from functools import partial
 from threading import Barrier
 from typing import Any
 
@@ -18,7 +18,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Fixed, NotTransactional, OptionError, Queue
 from tests.support.async_drivers import ASYNC_DRIVERS
-from tests.support.callers import A_MOMENT, EachLevel, each_level, take_a_snapshot, until_it_commits
+from tests.support.callers import EachLevel, each_level, start_waiting, take_a_snapshot, until_it_commits
 from tests.support.internals import after, database_of, tables_of
 from tests.support.producers import Order, is_conflict, key_names, make_orders, order_ids, statements
 from tests.support.servers import Database
@@ -157,14 +157,14 @@ def test_it_costs_a_statement_the_first_time(engine: Engine, queue: Queue) -> No
 
 
 @pytest.mark.parametrize("commits", [True, False])
-def test_who_asks_meanwhile_waits_for_the_first_ones_end(commits: bool, at_each_level: EachLevel, engine: Engine, queue: Queue) -> None:
+def test_who_asks_meanwhile_waits_for_the_first_ones_end(
+    commits: bool, at_each_level: EachLevel, engine: Engine, observer: Engine, queue: Queue
+) -> None:
     for callers in at_each_level():
         first, second = callers.new(), callers.new(patience=10)
         assert queue.once(first, "a")
         with ThreadPoolExecutor(1) as pool:
-            asking = pool.submit(queue.once, second, "a")
-            with pytest.raises(NotYet):
-                asking.result(A_MOMENT)
+            asking = start_waiting(pool, observer, second, partial(queue.once, second, "a"))
             if not commits:
                 first.rollback()
                 assert asking.result(PATIENCE)

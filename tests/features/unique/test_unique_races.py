@@ -5,8 +5,8 @@ P3 where transactions overlap: each race is provoked with transactions that are 
 from __future__ import annotations
 
 from concurrent.futures import Future, ThreadPoolExecutor
-from concurrent.futures import TimeoutError as NotYet
 from datetime import UTC, datetime
+from functools import partial
 from threading import Barrier
 
 import pytest
@@ -14,7 +14,14 @@ from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import Job, Key, Pushed, Queue
-from tests.support.callers import A_MOMENT, EachLevel, complete_everything, each_level, push_until_it_commits, take_a_snapshot
+from tests.support.callers import (
+    EachLevel,
+    complete_everything,
+    each_level,
+    push_until_it_commits,
+    start_waiting,
+    take_a_snapshot,
+)
 from tests.support.internals import DONE, Settlement, consumer_of, database_of, tables_of
 from tests.support.producers import ORDERS, is_conflict, job_ids, key_names, make_orders, order_ids
 from tests.support.workers import PATIENCE
@@ -190,12 +197,9 @@ def assert_held_or_conflict(caller: Connection, job: JobOfNumber, held: Pushed) 
 # --- two producers of one key -----------------------------------------------------------------------------------------
 
 
-def push_that_waits(pool: ThreadPoolExecutor, job: JobOfNumber, caller: Connection) -> Future[Pushed]:
+def push_that_waits(pool: ThreadPoolExecutor, observer: Engine, job: JobOfNumber, caller: Connection) -> Future[Pushed]:
     """A push that waits for somebody's commit."""
-    future = pool.submit(job.options(unique="one").push, caller, 2)
-    with pytest.raises(NotYet):
-        future.result(A_MOMENT)
-    return future
+    return start_waiting(pool, observer, caller, partial(job.options(unique="one").push, caller, 2))
 
 
 def test_the_second_producer_of_a_key_writes_the_job_when_the_first_rolls_back(
@@ -205,7 +209,7 @@ def test_the_second_producer_of_a_key_writes_the_job_when_the_first_rolls_back(
         first, second = callers.new(), callers.new(patience=10)
         assert send_invoice.options(unique="one").push(first, 1).created
         with ThreadPoolExecutor(1) as pool:
-            pushing = push_that_waits(pool, send_invoice, second)
+            pushing = push_that_waits(pool, observer, send_invoice, second)
             first.rollback()
             pushed = pushing.result(PATIENCE)
         assert pushed.created
@@ -223,7 +227,7 @@ def test_the_second_producer_of_a_key_is_told_the_first_ones_job_when_that_commi
         level = second.get_isolation_level()
         second.rollback()
         with ThreadPoolExecutor(1) as pool:
-            pushing = push_that_waits(pool, send_invoice, second)
+            pushing = push_that_waits(pool, observer, send_invoice, second)
             first.commit()
             if level in ("REPEATABLE READ", "SERIALIZABLE") and database_of(engine.dialect).writes_two_tables:
                 with pytest.raises(DBAPIError) as caught:
@@ -240,7 +244,7 @@ def test_the_second_producer_of_a_key_is_told_the_first_ones_job_when_that_commi
 
 @pytest.mark.databases("mariadb")
 def test_strict_snapshots_do_no_harm_to_a_caller_whose_first_statement_is_the_push(
-    at_each_level: EachLevel, queue: Queue, send_invoice: JobOfNumber
+    at_each_level: EachLevel, observer: Engine, queue: Queue, send_invoice: JobOfNumber
 ) -> None:
     for callers in at_each_level("REPEATABLE READ"):
         first, second = callers.new(), callers.new(patience=10)
@@ -248,7 +252,7 @@ def test_strict_snapshots_do_no_harm_to_a_caller_whose_first_statement_is_the_pu
         second.commit()
         held = send_invoice.options(unique="one").push(first, 1)
         with ThreadPoolExecutor(1) as pool:
-            pushing = push_that_waits(pool, send_invoice, second)
+            pushing = push_that_waits(pool, observer, send_invoice, second)
             first.commit()
             assert pushing.result(PATIENCE) == Pushed(held.id, created=False)
         second.commit()
