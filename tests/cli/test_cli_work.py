@@ -44,10 +44,9 @@ SHOP = """
         raise ValueError("escape" + chr(27) + chr(10) + "second line")
 
     @queue.job(name="slow")
-    def slow(seconds: float) -> None:
+    def slow() -> None:
         (here / "started").touch()
-        until = time.monotonic() + seconds
-        while time.monotonic() < until:
+        while not (here / "go").exists():
             time.sleep(0.05)
         (here / "finished").touch()
 
@@ -135,10 +134,12 @@ def test_a_worker_drains_its_queue_and_stops(
 def test_a_running_job_finishes_after_the_first_signal(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
-    push(queue, engine, "slow", seconds=0.5)
+    push(queue, engine, "slow")
     worker = start("work", "--app", "shop:queue", "--url", database.url)
     wait_for((tmp_path / "started").exists)
     worker.send(signal.SIGTERM)
+    worker.await_words("no more jobs are taken")
+    (tmp_path / "go").touch()
     code, lines = worker.wait()
     assert code == 0
     assert (tmp_path / "finished").exists()
@@ -151,7 +152,7 @@ def test_a_running_job_finishes_after_the_first_signal(
 def test_a_second_signal_hands_the_running_job_back(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
-    push(queue, engine, "slow", seconds=3600)
+    push(queue, engine, "slow")
     worker = start("work", "--app", "shop:queue", "--url", database.url)
     wait_for((tmp_path / "started").exists)
     worker.send(signal.SIGTERM)
@@ -198,9 +199,9 @@ needs_container = pytest.mark.skipif(not CAN_BE_FIRST, reason="needs root and un
 @contextmanager
 def first_process(directory: Path, *arguments: str) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
     """The program as the first process of a container: what started that, which ends as it does, and its process id out here."""
-    outer = subprocess.Popen(
-        ["unshare", "--pid", "--fork", "--kill-child", *program(), *arguments], cwd=directory, env=environment(), stderr=subprocess.DEVNULL
-    )
+    command = ["unshare", "--pid", "--fork", "--kill-child", *program(), *arguments]
+    with (directory / "log").open("wb") as log:
+        outer = subprocess.Popen(command, cwd=directory, env=environment(), stderr=log)
     try:
         children = Path(f"/proc/{outer.pid}/task/{outer.pid}/children")
         wait_for(lambda: children.read_text() != "")
@@ -230,11 +231,13 @@ def test_the_first_process_of_a_container_hears_a_signal_while_it_still_loads(tm
 def test_the_first_process_of_a_container_finishes_its_job_when_it_is_told_to_stop(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
-    push(queue, engine, "slow", seconds=1.0)
+    push(queue, engine, "slow")
     push(queue, engine, "note", text="too late")
     with first_process(tmp_path, "work", "--app", "shop:queue", "--url", database.url, "--concurrency", "1") as (outer, first):
         wait_for((tmp_path / "started").exists)
         os.kill(first, signal.SIGTERM)
+        wait_for(lambda: b"no more jobs are taken" in (tmp_path / "log").read_bytes())
+        (tmp_path / "go").touch()
         assert outer.wait(timeout=PATIENCE) == 0
     assert (tmp_path / "finished").exists()
     assert not (tmp_path / "notes").exists()

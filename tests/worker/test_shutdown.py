@@ -16,6 +16,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, OptionError, Queue, Worker
+from tests.support.internals import supervisor_of
 from tests.support.servers import Database
 from tests.support.sites import ROOT, Site, site_on
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, make_due, push, working
@@ -67,11 +68,13 @@ def test_a_job_that_has_ended_does_not_stay_because_a_duplicate_is_being_pushed(
     gate = Gate()
     pay = queue.job(name="pay", unique="invoice")(gate.pass_through)
     push(queue, "pay")
-    with working(queue, shutdown_timeout=5) as worker:
+    with working(queue, shutdown_timeout=0) as worker:
         gate.await_arrivals()
+        (held,) = supervisor_of(worker).services.in_flight.all()
         with engine.connect() as connection, connection.begin():
             assert not pay.push(connection).created
             gate.open()
+            eventually(lambda: held.outcome is not None, "the job has ended")
             worker.stop(PATIENCE)
             assert jobs(observer, queue) == []
 
