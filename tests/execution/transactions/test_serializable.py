@@ -61,7 +61,7 @@ def test_the_handler_keeps_its_planner_settings(queue):
 
 @pytest.mark.parametrize("count", [2, pytest.param(30, marks=[pytest.mark.slow, pytest.mark.release_only])])
 def test_unrelated_jobs_with_checkpoints_do_not_conflict(queue, engine, count):
-    together = threading.Barrier(2, timeout=5)
+    together = threading.Barrier(2, timeout=PATIENCE)
 
     @queue.job(name="job", max_attempts=1)
     def job(context: JobContext, session: Session, number: int) -> None:
