@@ -35,13 +35,16 @@ from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, JobTimeout, OptionError, Queue, Reason, Release, Worker, current_job
+from sqlqueue.testing import Clock
 from tests.support.executor import error_of, run
 from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_one, timeouts, watching
 from tests.support.internals import TimeoutWatch as Watch
 from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
 from tests.support.sites import Site, site_on
-from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, push, work_off_in_threads, working
+from tests.support.skipping_clock import SkippingClock
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, held_at, jobs, push, work_off_in_threads, working
 
 pytestmark = [pytest.mark.any_database, pytest.mark.sampled]
 
@@ -1059,32 +1062,49 @@ def test_a_handler_that_waits_again_and_again_is_interrupted(queue: Queue, await
 # --- handlers that do not react
 
 
-@pytest.mark.usefixtures("impatient")
 def test_a_thread_that_does_not_react_keeps_its_slot_and_lease_and_is_logged_once(
-    queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture
+    queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    gate = Gate()
+    clock, began, gate = SkippingClock(tmp_path / "clock"), Gate(), Gate()
+    monkeypatch.setattr(timeouts, "time", clock.as_time_module())
 
-    @queue.job(name="deaf", timeout=SHORT, max_attempts=1)
+    def skip(seconds: float) -> None:
+        """Return when the thread that enforces timeouts has looked at the handler."""
+        later = clock() + seconds
+        clock.skip(seconds)
+        eventually(lambda: enforcer._changed.set() or watch.due > later)
+
+    @queue.job(name="deaf", timeout=3600, max_attempts=1)
     def deaf(text: str) -> None:
+        began.pass_through()
         with contextlib.suppress(JobTimeout):
             wait_for_ever()
         gate.pass_through()
 
     with queue.begin() as session:
         id = deaf.push(session, SECRET).id
-    with caplog.at_level(logging.ERROR, "sqlqueue"), working(queue, lease=3):
+    with caplog.at_level(logging.ERROR, "sqlqueue"), SteppedWorker(queue, lease=60) as worker, held_at(began, worker):
+        enforcer = worker.services.host._timeouts
+        (watch,) = enforcer._running
+        began.open()
+        eventually(lambda: "wait_for_ever" in watch.stack())
+        skip(3600)
+        gate.await_arrivals()
+        skip(30)
         line = eventually(lambda: next((text for text in caplog.messages if "is stuck" in text), None))
-        assert line.startswith(f"job {id} (deaf) is stuck: its timeout of 0.05 s ended 0.5 s ago")
+        assert line.startswith(f"job {id} (deaf) is stuck: its timeout of 3600 s ended 30 s ago")
         assert "pass_through" in line
         assert SECRET not in line
+        Clock(queue).advance(20)
         (row,) = jobs(observer, queue)
-        first = row["reserved_until"]
-        eventually(lambda: jobs(observer, queue)[0]["reserved_until"] > first, "its lease is renewed")
+        worker.advance(20)
+        assert jobs(observer, queue)[0]["reserved_until"] > row["reserved_until"], "its lease is renewed"
+        assert worker.services.slots.busy == 1
+        skip(30)
+        skip(30)  # so that the pass before this one has logged what it would
         gate.open()
-        eventually(lambda: not jobs(observer, queue))
     assert sum("is stuck" in text for text in caplog.messages) == 1
-    assert failures(observer, queue) == []
+    assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 
 
 @pytest.mark.usefixtures("impatient")
