@@ -10,7 +10,8 @@ import signal
 import pytest
 
 from tests.support.sites import Site
-from tests.support.workers import eventually, failures, jobs
+from tests.support.skipping_clock import SkippingClock
+from tests.support.workers import eventually, expire, failures, jobs
 
 
 def test_the_settlement_of_a_handler_that_kept_the_gil_longer_than_the_lease_is_refused(site: Site) -> None:
@@ -19,10 +20,12 @@ def test_the_settlement_of_a_handler_that_kept_the_gil_longer_than_the_lease_is_
     os.mkfifo(site.folder / "pipe")
     (neighbour,) = site.push("wait", 1, folder, max_attempts=2)
     (frozen,) = site.push("freeze", 1, folder | {"neighbour": neighbour})
-    # One claim fills both slots. With a free one, a worker that stalls for a lease would reclaim the neighbour itself.
-    process = site.start(concurrency=2, lease=1, track_connections=True)
+    clock = SkippingClock(site.folder / "clock")
+    process = site.start(clock, concurrency=2, lease=60, track_connections=True)
     eventually((site.folder / f"began-{frozen}").exists)
-    deliveries = [eventually(lambda: site.queue.claim(lease=60))[0] for _ in range(2)]
+    clock.skip(61)
+    expire(site.observer, site.queue)
+    deliveries = [eventually(lambda: site.queue.claim(lease=600))[0] for _ in range(2)]
     assert {delivery.id for delivery in deliveries} == {frozen, neighbour}
     assert all(delivery.reclaimed_from and delivery.reclaimed_from in process.said for delivery in deliveries)
     before = jobs(site.observer, site.queue)

@@ -9,12 +9,14 @@ import time
 from datetime import timedelta
 
 import pytest
+import sqlalchemy as sa
 
 from tests.support.apps.site_app import ROWS
-from tests.support.internals import GROUP, database_of, own_database
+from tests.support.internals import GROUP, after, database_of, own_database, tables_of
 from tests.support.rows import moment_of
 from tests.support.servers import find_faketime, needed
-from tests.support.sites import EXIT_PATIENCE, Process, Site
+from tests.support.sites import EXIT_PATIENCE, Process, Site, end_leases_and_grace, strike
+from tests.support.skipping_clock import SkippingClock
 from tests.support.workers import eventually, failures, jobs
 
 JOBS = 5000
@@ -43,14 +45,21 @@ def test_four_workers_run_every_job_once(site: Site) -> None:
 @pytest.mark.parametrize("count", [4000, pytest.param(JOBS, marks=pytest.mark.chaos)])
 def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int) -> None:
     site.use_write_ahead_log()
-    ids = site.push("effect", count)
-    victim = site.start(concurrency=4, lease=2)  # alone, or the others may empty the queue while it starts
-    eventually(site.count_effects)
+    (running,) = site.push("effect_and_wait", 1, {"folder": str(site.folder)})  # so that the kill cannot come too late
+    ids = [running, *site.push("effect", count)]
+    victim = site.start(concurrency=4)  # alone, or the others may empty the queue while it starts
+    eventually(lambda: (site.folder / f"began-{running}").exists() and site.count_effects() > 1)
     victim.kill()
-    assert site.count_effects() < count, "it was killed too late"
-    others = [site.start(concurrency=4, lease=6) for _ in range(3)]  # their grace lasts two leases
+    (site.folder / "go").touch()
+    clock = SkippingClock(site.folder / "clock")
+    others = [site.start(clock, concurrency=4) for _ in range(3)]
     for process in others:
         process.await_words("4 at once")
+    table = tables_of(site.queue).jobs
+    with site.observer.connect() as connection:
+        not_the_victims = sa.select(table.c.id).where(table.c.reserved_by.is_distinct_from(victim.name)).limit(1)
+        eventually(lambda: connection.scalar(not_the_victims) is None)
+    end_leases_and_grace(site.observer, site.queue, clock)
     assert site.queue.wait_empty(EXIT_PATIENCE)
     for process in others:
         process.send(signal.SIGTERM)
@@ -59,6 +68,7 @@ def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int
     for id, attempt in site.effects():
         runs.setdefault(id, []).append(attempt)
     assert list(runs) == ids
+    assert runs[running] == [1, 2]
     # What it ran, or had run and not settled yet, is run again. What only waited in its memory has lost an attempt.
     assert all(attempts in ([1], [2], [1, 2]) for attempts in runs.values())
     assert sum(attempts == [1, 2] for attempts in runs.values()) <= 4 + GROUP
@@ -72,10 +82,13 @@ def test_a_frozen_worker_goes_on_with_what_it_ran(site: Site) -> None:
     site.use_write_ahead_log()  # or a worker that is frozen in a commit would lock out readers
     names = ["wait", "wait_async"]
     ids = [site.push(name, 1, {"folder": str(site.folder)}, max_attempts=1)[0] for name in names]
-    worker = site.start(concurrency=4, lease=1)
+    clock = SkippingClock(site.folder / "clock")
+    worker = site.start(clock, concurrency=4, lease=60)
     eventually(lambda: all((site.folder / f"began-{id}").exists() for id in ids))
-    worker.send(signal.SIGSTOP)
-    eventually(lambda: all(row["available_at"] < moment_of(site.observer) for row in jobs(site.observer, site.queue)))
+    with site.engine.begin() as connection:  # while we hold the locks, it cannot be frozen with them
+        connection.execute(sa.update(tables_of(site.queue).jobs).values(reserved_until=after(-1_000_000), available_at=after(-1_000_000)))
+        strike(worker.popen, signal.SIGSTOP)
+    clock.skip(61)
     worker.send(signal.SIGCONT)
     eventually(lambda: all(row["available_at"] > moment_of(site.observer) for row in jobs(site.observer, site.queue)))
     (site.folder / "go").touch()

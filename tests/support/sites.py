@@ -18,12 +18,13 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from tests.support.apps import site_app as app
-from tests.support.internals import tables_of
+from tests.support.internals import after, tables_of
 from tests.support.paths import ROOT
 from tests.support.servers import Database
+from tests.support.skipping_clock import SkippingClock
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
-from tests.support.workers import eventually
+from tests.support.workers import change, eventually
 
 EXIT_PATIENCE = 180.0
 
@@ -31,7 +32,7 @@ EXIT_PATIENCE = 180.0
 class Process:
     """One worker process of the application."""
 
-    def __init__(self, url: str, log: Path, options: dict[str, Any]) -> None:
+    def __init__(self, url: str, log: Path, options: dict[str, Any], clock: SkippingClock | None = None) -> None:
         self.log = log
         with log.open("wb") as file:
             self.popen = start_python(
@@ -40,7 +41,7 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,
-                env=os.environ | {"APP_URL": url, "PYTHONPATH": python_path(ROOT)},
+                env=os.environ | {"APP_URL": url, "PYTHONPATH": python_path(ROOT)} | (clock.environment if clock else {}),
             )
 
     @property
@@ -91,8 +92,8 @@ class Site:
             with self.engine.connect() as connection:
                 connection.exec_driver_sql("PRAGMA journal_mode = WAL")
 
-    def start(self, **options: Any) -> Process:
-        process = Process(self._url, self.folder / f"worker-{len(self._processes)}.log", options)
+    def start(self, clock: SkippingClock | None = None, **options: Any) -> Process:
+        process = Process(self._url, self.folder / f"worker-{len(self._processes)}.log", options, clock)
         self._processes.append(process)
         return process
 
@@ -120,6 +121,21 @@ class Site:
     def count_effects(self) -> int:
         with self.observer.connect() as connection:
             return connection.scalar(sa.select(sa.func.count()).select_from(app.EFFECTS)) or 0
+
+
+def end_leases_and_grace(observer: Engine, queue: Queue, clock: SkippingClock) -> None:
+    """Let all leases end, and the grace of 30 s that began with the first claim of the workers on this clock."""
+    # A skip during a statement looks like an outage, which excuses 90 s. The grace at the start excuses 300.
+    ended = after(-200_000_000)
+    change(observer, queue, {"reserved_until": ended, "available_at": ended}, tables_of(queue).jobs.c.reserved_until.is_not(None))
+    clock.skip(30)
+
+
+def strike(process: subprocess.Popen[bytes], blow: signal.Signals) -> None:
+    """A signal takes effect later, and until then a thread could still take SQLite's lock."""
+    process.send_signal(blow)
+    if blow is signal.SIGSTOP:
+        eventually(lambda: all("State:\tT" in file.read_text() for file in Path(f"/proc/{process.pid}/task").glob("*/status")))
 
 
 @contextmanager

@@ -19,6 +19,7 @@ import sqlalchemy as sa
 from sqlqueue import JobContext, Queue, Worker
 from sqlqueue.middleware import RateLimited, WithoutOverlapping
 from tests.support.internals import Permit, asking, now, take_permits
+from tests.support.skipping_clock import follow_skips
 
 URL, FOLDER = os.environ.get("LIMITS_URL"), os.environ.get("LIMITS_FOLDER", "")
 SETTINGS: dict[str, Any] = json.loads(os.environ.get("LIMITS_OPTIONS", "{}"))
@@ -79,6 +80,10 @@ async def limited_async(context: JobContext, key: str) -> None:
     await record_async(context, key, seconds=0.01)
 
 
+@queue.job(name="noop")
+def noop() -> None: ...
+
+
 @queue.job(name="hold_lock", max_attempts=1, middleware=[WithoutOverlapping("held")])
 def hold_lock(context: JobContext) -> None:
     hold(context)
@@ -123,6 +128,7 @@ def hold(context: JobContext) -> None:
 if __name__ == "__main__":
     assert URL is not None
     CLOCK = sa.create_engine(URL, isolation_level="AUTOCOMMIT", pool_size=20)
+    follow_skips()
     worker = Worker(queue, **SETTINGS)
     code = worker.run()
     (Path(FOLDER) / f"records-{os.getpid()}").write_text(json.dumps(records))

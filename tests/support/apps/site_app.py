@@ -22,6 +22,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, JobTimeout, Queue, Worker
+from tests.support.skipping_clock import follow_skips
 
 queue = Queue(os.environ.get("APP_URL"))
 metadata = sa.MetaData()
@@ -111,6 +112,12 @@ def wait(context: JobContext, folder: str) -> None:
         time.sleep(0.01)
 
 
+@queue.job(name="effect_and_wait")
+def effect_and_wait(context: JobContext, folder: str) -> None:
+    effect.function(context)
+    wait.function(context, folder)
+
+
 @queue.job(name="wait_async", max_attempts=1)
 async def wait_async(context: JobContext, folder: str) -> None:
     Path(folder, f"began-{context.id}").touch()
@@ -188,6 +195,7 @@ def main() -> None:
     options = json.loads(sys.argv[1])
     if options.pop("track_connections", False):
         track_connections()
+    follow_skips()
     code = Worker(queue, **options).run()
     sys.stderr.flush()
     os._exit(code)  # handlers that were cut short may still run

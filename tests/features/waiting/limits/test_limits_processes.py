@@ -14,19 +14,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from tests.features.waiting import limits_app
 from tests.features.waiting.limits_app import BURST, LIMIT, RATE
-from tests.support.internals import registry_of, tables_of
+from tests.support.internals import registry_of
 from tests.support.paths import ROOT
 from tests.support.rows import keys_in
 from tests.support.servers import Database
+from tests.support.sites import end_leases_and_grace, strike
+from tests.support.skipping_clock import SkippingClock
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
-from tests.support.workers import eventually, jobs
+from tests.support.workers import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -47,8 +48,9 @@ class Fleet:
             with observer.connect() as connection:
                 connection.exec_driver_sql("PRAGMA journal_mode = WAL")
 
-    def start(self, **options: Any) -> subprocess.Popen[bytes]:
+    def start(self, clock: SkippingClock | None = None, **options: Any) -> subprocess.Popen[bytes]:
         told = {"LIMITS_URL": self._url, "LIMITS_FOLDER": str(self.folder), "LIMITS_OPTIONS": json.dumps(options)}
+        told |= clock.environment if clock else {}
         process = start_python(ROOT / "tests/features/waiting/limits_app.py", env=os.environ | told | {"PYTHONPATH": python_path(ROOT)})
         self._processes.append(process)
         return process
@@ -166,14 +168,20 @@ def most_at_once(runs: list[dict[str, Any]]) -> int:
     ],
 )
 def test_what_a_dead_or_frozen_worker_has_taken_is_free_when_its_lease_ends(fleet: Fleet, blow: signal.Signals, job: str) -> None:
-    struck = fleet.start(lease=1.5)
+    struck = fleet.start()
     (first,) = fleet.push(job)
     eventually(lambda: (fleet.folder / f"came-{first}").exists(), "the first has started")
     # In our transaction it has none: a frozen process that had locked SQLite's file would stop everybody.
     (second,) = fleet.push(job, before_commit=lambda: strike(struck, blow))
-    other = fleet.start(lease=1.5)
-    came = eventually(lambda: (fleet.folder / f"came-{second}").exists() and lease_of(fleet, first), "the second has started")
-    assert came in ("ended", "gone")
+    clock = SkippingClock(fleet.folder / "clock")
+    other = fleet.start(clock)
+    came = fleet.folder / f"came-{second}"
+    eventually(lambda: came.exists() or fleet.queue.get(second).available_at is None, "the second is parked")
+    (unlimited,) = fleet.push("noop")
+    eventually(lambda: fleet.queue.get(unlimited) is None, "its first claim is over, so its grace has begun")
+    assert not came.exists(), "the lease of the first has not ended"
+    end_leases_and_grace(fleet.observer, fleet.queue, clock)
+    eventually(came.exists, "the second has started")
     assert second in keys_in(fleet.observer, fleet.queue).values()
     if blow is signal.SIGSTOP:
         struck.send_signal(signal.SIGCONT)
@@ -186,21 +194,3 @@ def test_what_a_dead_or_frozen_worker_has_taken_is_free_when_its_lease_ends(flee
     other.send_signal(signal.SIGTERM)
     assert other.wait(LONG) == 0
     assert not [key for key in keys_in(fleet.observer, fleet.queue) if not key.endswith("/line")]
-
-
-def strike(process, blow):
-    """A signal takes effect later, and until then a thread could still take SQLite's lock."""
-    process.send_signal(blow)
-    if blow is signal.SIGSTOP:
-        eventually(lambda: all("State:\tT" in file.read_text() for file in Path(f"/proc/{process.pid}/task").glob("*/status")))
-
-
-def lease_of(fleet: Fleet, id: int) -> str:
-    found = [row for row in jobs(fleet.observer, fleet.queue) if row["id"] == id]
-    if not found:
-        return "gone"
-    with fleet.observer.connect() as connection:
-        table = tables_of(fleet.queue).jobs
-        from tests.support.internals import now
-
-        return "running" if connection.scalar(sa.select(table.c.available_at > now()).where(table.c.id == id)) else "ended"
