@@ -28,6 +28,7 @@ from sqlqueue import Queue
 from tests.support.internals import consumer_of, database_of, tables_of
 from tests.support.rows import failed_in, jobs_in, moment_of, put
 from tests.support.servers import Database, Server, find_faketime, needed
+from tests.support.skipping_clock import SkippingClock
 from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, push, working
 
@@ -38,7 +39,7 @@ MILLISECONDS = timedelta(milliseconds=2)
 
 # --- hosts that are an hour off -----------------------------------------------------------------------------------------
 
-LEASE = 6.0  # it has to outlast the stalls of a busy machine, or our own claim takes the long job
+LEASE = 60.0
 HOST = """
     import logging, sys, threading, time
     from datetime import datetime, timedelta
@@ -48,7 +49,9 @@ HOST = """
     time.sleep = lambda seconds: threading.Event().wait(seconds)
 
     from sqlqueue import Fixed, JobContext, Queue, Release, Worker
+    from tests.support.skipping_clock import follow_skips
 
+    follow_skips()
     name, url, lease, failed = sys.argv[1], sys.argv[2], float(sys.argv[3]), int(sys.argv[4])
     here = Path(__file__).parent
     queue = Queue(url)
@@ -90,7 +93,7 @@ HOST = """
 
 
 class Host:
-    """A process whose wall clock we set, also while it runs; the monotonic clock is left alone, as where people set clocks."""
+    """A process whose wall clock we set, also while it runs; the monotonic clock does not follow, as where people set clocks."""
 
     def __init__(self, name: str, off: timedelta, folder: Path, *arguments: object) -> None:
         self.name = name
@@ -98,6 +101,7 @@ class Host:
         self.log = folder / f"log-{name}"
         self.clock = folder / f"clock-{name}"
         self.set_clock(off)
+        self.monotonic = SkippingClock(folder / f"monotonic-{name}")
         library = find_faketime()
         assert library is not None
         faked = {
@@ -114,7 +118,7 @@ class Host:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=os.environ | faked | {"PYTHONPATH": python_path(ROOT)},
+                env=os.environ | faked | self.monotonic.environment | {"PYTHONPATH": python_path(ROOT)},
             )
 
     def set_clock(self, off: timedelta) -> None:
@@ -174,7 +178,7 @@ def rows_for(observer: Engine, queue: Queue, name: str) -> dict[str, int]:
         "due": note,
         "not due": note | {"due_in": half},
         "held": note | {"lease_in": half},
-        "left": note | {"lease_in": -1.0},
+        "left": note | {"lease_in": -200.0},
         "in time": note | {"deadline": moment + SOON},
         "too late": note | {"deadline": moment - timedelta(seconds=1)},
         "wait": {"name": "wait", "payload": "{}", "queue": name},
@@ -187,7 +191,8 @@ def rows_for(observer: Engine, queue: Queue, name: str) -> dict[str, int]:
 
 def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine) -> None:
     def look(host: Host) -> tuple[datetime, datetime]:
-        story.stolen += queue.claim(host.name, limit=9)
+        if story.ids[host.name]["left"] not in jobs_in(observer, queue):  # until then our claim would rightly take that job
+            story.stolen += queue.claim(host.name, limit=9)
         moment = moment_of(observer)
         until = jobs_in(observer, queue)[story.ids[host.name]["wait"]]["reserved_until"]
         assert until is not None, host.said
@@ -203,17 +208,21 @@ def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine
         put_off = all(jobs[ids[what]]["available_at"] > moment + SOON / 2 for what in ("raise", "postpone"))
         return gone and put_off and host.offsets != []
 
-    def is_renewed(host: Host, since: datetime, leases: float) -> bool:
-        return look(host)[1] > since + timedelta(seconds=leases * LEASE)
+    def is_renewed(host: Host, since: datetime) -> bool:
+        return look(host)[1] > since
 
-    def await_renewals(leases: float) -> None:
+    def await_renewals(after: float) -> None:
+        before = {host.name: look(host)[1] for host in hosts}
         for host in hosts:
-            eventually(partial(is_renewed, host, first[host.name], leases), f"{host.name} renews")
+            host.monotonic.skip(after)
+        for host in hosts:
+            eventually(partial(is_renewed, host, before[host.name]), f"{host.name} renews")
 
     for host in hosts:
+        eventually(lambda host=host: host.offsets, f"{host.name} has started its long job")
+    await_renewals(after=LEASE / 2)  # this also ends the grace of a new worker
+    for host in hosts:
         eventually(partial(is_done, host), f"{host.name} has run what is due")
-    first = {host.name: look(host)[1] for host in hosts}
-    await_renewals(0.2)
     # Somebody sets the clocks: one goes from behind to ahead, for the other summer time ends in a second.
     ahead, behind = hosts
     behind.set_clock(OFF["ahead"])
@@ -221,7 +230,8 @@ def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine
     eventually(lambda: ahead.offsets[-1] == "2:00:00", "the long job sees summer time")
     ahead.set_clock(datetime(2026, 10, 25, 0, 59, 59, tzinfo=UTC) - datetime.now(UTC))
     eventually(lambda: ahead.offsets[-2:] == ["2:00:00", "1:00:00"], "the long job sees summer time end")
-    await_renewals(1.05)
+    for _ in range(2):  # longer than the first lease, in all
+        await_renewals(after=LEASE / 3)
 
 
 @pytest.fixture(scope="module")
@@ -316,7 +326,7 @@ def test_a_lease_is_renewed_also_when_somebody_sets_the_clock(story: Story) -> N
     for name in OFF:
         for looked, until in story.leases[name]:
             assert looked < until <= looked + timedelta(seconds=LEASE + PATIENCE / 10)
-        assert story.leases[name][-1][1] - story.leases[name][0][1] > timedelta(seconds=LEASE)
+        assert len({until for _, until in story.leases[name]}) >= 4, "it was renewed once before the clock was set, and twice after"
         assert " lost" not in story.said[name]
 
 
