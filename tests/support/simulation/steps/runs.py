@@ -85,7 +85,8 @@ class Run:
             await in_anyio_group(*branches)
         else:
             for result in await asyncio.gather(*branches, return_exceptions=block.form == "return_exceptions"):
-                if isinstance(result, Declined):
+                # The errors of the steps' functions. To the queue, a statement that the simulation cuts off is such an error.
+                if isinstance(result, Declined | sa.exc.OperationalError):
                     raise result
         self._count(block.form)
         for copy in copies:
