@@ -420,6 +420,8 @@ class Commit:
         if job.is_transactional and (is_troubled or job.is_chunked):  # its transaction, or that of its chunk, may have failed
             is_alone = run is None or run.size == 1
             options += [("released", 0), ("released", FREE_DELAY), *(failed_attempt if is_alone else [("released", BACKOFF)])]
+            may_start_again = job.max_attempts > 1 and not job.is_not_repeated and not job.is_task
+            options += [("released", BACKOFF)] * (is_troubled and may_start_again)  # a lost connection uses no attempt
         return options
 
     def _after_unknown_name(self, job: Job, failed_attempt: list[tuple[str, float]]) -> list[tuple[str, float]]:
