@@ -38,7 +38,6 @@ SOME = 3 + len(KEYS)
 SETTINGS = settings(
     stateful_step_count=30,
     deadline=None,
-    derandomize=True,
     database=None,
     phases=(Phase.generate,),  # what fails is short as it is
     suppress_health_check=[HealthCheck.too_slow],
@@ -291,6 +290,7 @@ class QueueMachine(RuleBasedStateMachine):
         self.handlers.queues[kind].drain(queues=QUEUES, limit=1)
         job = next((self.model.jobs[id] for id, _, _ in self.handlers.ran if id in held_up), job)
         self._expect_exhausted_to_fail(order, everything=job is None)
+        self._learn_what_was_parked_and_woken([one for one in order if one.id in held_up and one is not job])
         if job is None:
             assert self.handlers.ran == []
             return
@@ -304,6 +304,14 @@ class QueueMachine(RuleBasedStateMachine):
             self._expect_settled(ending, job, HOUR)
         if ending == "complete":
             self.model.hold(Job(pushed, "low", 0, 2, None, due=True))
+
+    def _learn_what_was_parked_and_woken(self, held_up: list[Job]) -> None:
+        """The claim may park an abandoned job, and the handler may then end the job that it waits for. It has lost its lease."""
+        jobs = tables_of(self.queue).jobs.c
+        unleased = set(self.connection.scalars(sa.select(jobs.id).where(jobs.reserved_until.is_(None))))
+        for job in held_up:
+            if job.id in unleased:
+                job.held, job.ended, job.due = False, False, True
 
     # --- settlements, of deliveries that may have become stale long ago
 
