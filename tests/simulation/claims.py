@@ -54,8 +54,11 @@ def offer_turns(model: Model) -> None:
 def unblocked(model: Model) -> list[list[Job]]:
     """Groups of due jobs. One job of each group waits for nothing: not for its turn, a slot, or a job that it replaces."""
     runs = leased(model)
+    # Until the next repair, the turn of its old key names a job that a push has moved. If that is cancelled, its hold keeps both turns.
+    held = [run for run in runs if run.job.former_turn is not None and run.job.run is not run]
     # A job that was cancelled, retried and then replaced with another key may still wait for its own first handler.
     runs += [replace(run, plan=JobPlan("", ordered_by=run.job.plan.ordered_by)) for run in runs if run.plan is not run.job.plan]
+    runs += [replace(run, plan=JobPlan("", ordered_by=run.job.former_turn)) for run in held]
     groups: dict[object, list[Job]] = {}
     for job in model.jobs:
         if is_due(model, job) and (job.plan.ordered_by is None or (job.may_have_turn and not is_key_busy(job, runs))):

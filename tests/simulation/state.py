@@ -83,6 +83,8 @@ class Job:
     has_run: bool = False
     """Since it was pushed, replaced or retried. If it is ordered, it has the turn."""
     may_have_turn: bool = False
+    former_turn: str | None = None
+    """The order key whose turn it may have had when a push moved it to another one."""
     parked: bool = False
     """As last observed: the queue may park a blocked job at any time."""
     reason: str = ""
@@ -161,7 +163,9 @@ class Model:
             return False
         if holder is not None and plan.replace and not (holder.run or holder.member or holder.rest):
             job = holder
-            job.may_have_turn &= job.plan.ordered_by == plan.ordered_by
+            if job.may_have_turn and job.plan.ordered_by != plan.ordered_by:
+                job.may_have_turn = False
+                job.former_turn = job.plan.ordered_by
             job.plan, self.needs_repair = plan, True
         else:
             self.jobs.append(job)

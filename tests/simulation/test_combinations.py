@@ -102,6 +102,20 @@ def test_a_job_that_is_cancelled_and_retried_while_it_runs_does_not_keep_its_tur
     assert app.ran == ["flaky", "slow", "flaky", "slow"]
 
 
+def test_a_job_that_is_moved_to_another_key_and_cancelled_holds_up_its_old_key_only_while_it_runs(app, queue):
+    """The turn of the old key names the job until the next repair, and a hold does not say which key it is for."""
+    moved = app.plain.options(unique="report", on_conflict="replace")
+    id = app.push(moved.options(ordered_by="old").bind("first"))
+    app.push(app.plain.options(ordered_by="old").bind("behind"))
+    [delivery] = queue.claim(limit=2)
+    queue.release(delivery, delay=3600)
+    with app.running(moved.options(ordered_by="new")):
+        assert queue.cancel(id)
+        queue.drain()
+    queue.drain()
+    assert app.ran == ["slow", "behind"]
+
+
 def test_cancelling_an_ordered_job_whose_worker_died_lets_the_next_one_start(app: App, queue: Queue) -> None:
     first, _ = (app.push(app.plain.options(ordered_by="key").bind(label)) for label in ("first", "second"))
     with worker_dies(queue):
