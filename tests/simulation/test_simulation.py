@@ -89,9 +89,14 @@ def test_the_checks_notice_when_two_jobs_share_a_kept_connection(simulate, monke
         return pool._kept[-1][0] if pool._kept else None
 
     monkeypatch.setattr(connection_reuse.KeepingPool, "take_kept", share_between_jobs)
-    with pytest.raises(AssertionError, match=r"^two running handlers share a connection"):  # noqa: PT012
-        for seed in SEEDS["postgresql"]:
+    for seed in SEEDS["postgresql"]:
+        try:
             simulate(seed)
+        except AssertionError as error:
+            # With some seeds another check comes first, as a job cannot begin its transaction on the shared connection.
+            if str(error).startswith("two running handlers share a connection"):
+                return
+    pytest.fail("no seed has shown the shared connection")
 
 
 @pytest.mark.slow
