@@ -19,7 +19,7 @@ from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
 SEEDS = {"sqlite": 0, "postgresql": 150, "mysql": 300, "mariadb": 450}
 """The first one on each database."""
 LEFT_OUT = {484}
-"""It misses R1: a new job with a tenant's rate and a shared one starts before an older job. Such a miss earns no exemption in the checks."""
+"""Seed 484 misses R1: a new job with a tenant's rate and a shared one starts before an older job. A miss earns no exemption."""
 MAX_SEEDS, NEW_SEEDS, SEEDS_FOR_A_FAULT = 6 * len(SCENARIOS), 2 * len(SCENARIOS), 12
 MAIN_SITUATIONS = (
     *("permit by priority", "permit by turn", "skipped waiter", "two permits after a wait", "full chunk", "permit by worker"),
