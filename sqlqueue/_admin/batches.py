@@ -98,6 +98,7 @@ class Batches:
         Example:
             `queue.batches.add(session, current_job().batch, [import_page.bind(page) for page in pages])`
         """
+        self._pusher.check_session(session, "add")
         members = batch(jobs).members
         running = current_job()
         if running is None or id is None or running.batch != id or self._pusher.shard not in (None, running.shard):

@@ -4,6 +4,7 @@ Opens the sessions and connections in which the application's code writes: for `
 
 from __future__ import annotations
 
+import inspect
 import sys
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
@@ -14,6 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+from sqlqueue._model.logs import log
 from sqlqueue.errors import NotConfigured, NotTransactional
 
 from . import producer_engine
@@ -28,7 +30,7 @@ from .schema import Tables
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
 
-__all__ = ["QueueSessions", "SessionFactory", "is_async_instance", "lack_of_database"]
+__all__ = ["QueueSessions", "SessionFactory", "is_async_instance", "lack_of_database", "warn_of_async_function"]
 
 SessionFactory: TypeAlias = "Callable[[], Session] | Callable[[], AsyncSession]"
 
@@ -268,6 +270,17 @@ def is_async_instance(made: object, name: str = "AsyncSession") -> bool:
     """
     extension = sys.modules.get("sqlalchemy.ext.asyncio")  # importing it fails without greenlet
     return extension is not None and isinstance(made, getattr(extension, name))
+
+
+def warn_of_async_function(factory: SessionFactory | None) -> None:
+    """
+    Warn of a `session_factory` that would have to be awaited. It is no error, as async handlers run without it.
+    """
+    if inspect.iscoroutinefunction(factory) or inspect.isasyncgenfunction(factory):
+        log.warning(
+            "session_factory is an async function, so async handlers do not use it, and other handlers fail: "
+            "give it an async_sessionmaker, or a plain function that returns an AsyncSession"
+        )
 
 
 def lack_of_database(shards: Collection[str]) -> NotConfigured:

@@ -580,3 +580,21 @@ def test_jobs_wait_for_a_lifespan_that_cannot_be_opened(engine: Engine, queue: Q
     make_due(observer, queue)
     assert work_off(shop).counts == {"done": 1}
     assert len(tries) == 2
+
+
+async def returns_a_session(): ...
+
+
+async def yields_a_session():
+    yield
+
+
+@pytest.mark.parametrize("factory", [returns_a_session, yields_a_session])
+@pytest.mark.parametrize("is_given_later", [False, True])
+def test_an_async_function_as_session_factory_gets_a_warning_with_the_remedy(engine, caplog, factory, is_given_later):
+    with Queue() if is_given_later else Queue(engine, session_factory=factory) as shop:
+        if is_given_later:
+            shop.configure(engine, session_factory=factory)
+    [warning] = caplog.messages
+    assert "async handlers do not use it" in warning
+    assert "async_sessionmaker" in warning

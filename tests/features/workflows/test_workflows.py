@@ -399,6 +399,8 @@ async def test_a_running_member_adds_others_in_an_async_transaction(queue, step,
             await session.commit()
             with pytest.raises(OptionError, match=f"does not run in a member of batch {context.batch + 1}"):
                 await queue.batches.add_async(session, context.batch + 1, bind(step, "stranger"))
+            with pytest.raises(TypeError, match="await add_async"):
+                queue.batches.add(session, context.batch, bind(step, "not awaited"))
 
     id = push(queue, batch([spread.bind()], on_success=step.bind("success")))
     (await queue.drain_async()).assert_all_done()
