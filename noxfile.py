@@ -158,10 +158,13 @@ def wheel(session: nox.Session) -> None:
 
 @nox.session
 def dist(session: nox.Session) -> None:
-    """Build the source distribution and the wheel into an empty dist/, and check that the package index can show them."""
+    """Build the last commit's source distribution and wheel into an empty dist/, and check that the package index can show them."""
     install_pinned(session, *requirements_of("build", "upload"))
     shutil.rmtree("dist", ignore_errors=True)
-    session.run("python", "-m", "build", "--no-isolation")
+    # A build of the working tree would publish untracked files, such as an .env with secrets.
+    with tempfile.TemporaryDirectory() as clone:
+        session.run("git", "clone", "--quiet", "--shared", ".", clone, external=True)
+        session.run("python", "-m", "build", "--no-isolation", "--outdir", "dist", clone)
     session.run("twine", "check", "--strict", *Path("dist").iterdir())
 
 

@@ -7,6 +7,7 @@ and a miss of a best-effort promise is only counted.
 
 import argparse
 import json
+import math
 import os
 import subprocess
 import sys
@@ -79,8 +80,8 @@ def parse_options(arguments):
     parser.add_argument("--minutes", type=float, default=60, help="no round begins after this time; the default is 60")
     parser.add_argument("--only", type=lambda text: text.split(","), default=list(KINDS), help=f"some of {','.join(KINDS)}")
     options = parser.parse_args(arguments)
-    if not options.minutes > 0:
-        parser.error("--minutes: expected a number above 0")
+    if not 0 < options.minutes < math.inf:
+        parser.error("--minutes: expected a finite number above 0")
     if not set(options.only) <= set(KINDS):
         parser.error(f"--only: expected some of {','.join(KINDS)}")
     return options

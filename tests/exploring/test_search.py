@@ -83,7 +83,7 @@ def test_a_failed_round_fails_the_search_and_is_listed_as_a_command(explore):
     assert shlex.split(output.splitlines()[0])[-6:] == ["nox", "-s", "simulations", "--", "-m", "explore"]
 
 
-@pytest.mark.parametrize("arguments", [["--minutes", "0"], ["--minutes", "nan"], ["--only", "storms"]])
+@pytest.mark.parametrize("arguments", [["--minutes", "0"], ["--minutes", "nan"], ["--minutes", "inf"], ["--only", "storms"]])
 def test_a_wrong_option_is_refused(arguments, capsys):
     with pytest.raises(SystemExit):
         search.main(arguments)
