@@ -48,6 +48,7 @@ class FleetWorld(World):
     def __init__(self, tables: Tables, seed: int, plan: Plan | None = None, *, shares_queue: bool = True) -> None:
         self.tables = tables
         self.seed = seed
+        self.replay = f"seed {seed}"
         self.plan = plan or choose_plan(seed)
         self.random = Random(seed)
         self.scheduler = FleetScheduler(Random(self.random.random()))
