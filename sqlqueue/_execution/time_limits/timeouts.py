@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import ctypes
-import gc
 import math
 import signal
 import sys
@@ -22,7 +21,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 from sqlqueue._model.logs import log
 from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._model.text.wording import duration_text
-from sqlqueue._model.threads import start_thread
+from sqlqueue._model.threads import innermost_frames, start_thread
 from sqlqueue.errors import JobTimeout
 
 from .fragile_code import is_fragile
@@ -408,16 +407,7 @@ def _set_async_exception(thread: int, kind: type[BaseException]) -> None:
 
 
 def _frames_of_thread(thread: int) -> Iterator[FrameType]:
-    # In Python 3.11, a garbage collection inside this call can deadlock the interpreter:
-    # https://github.com/python/cpython/issues/106883
-    pauses_collector = sys.version_info < (3, 12) and gc.isenabled()
-    if pauses_collector:
-        gc.disable()
-    try:
-        return frames_from(sys._current_frames().get(thread))  # noqa: SLF001  # documented by Python
-    finally:
-        if pauses_collector:
-            gc.enable()
+    return frames_from(innermost_frames().get(thread))
 
 
 def frames_from(frame: FrameType | None) -> Iterator[FrameType]:
