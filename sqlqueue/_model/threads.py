@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Callable
 from types import FrameType
-from typing import Any
+from typing import cast
 
 __all__ = ["innermost_frames", "start_thread"]
 
@@ -33,8 +33,6 @@ def innermost_frames() -> dict[int, FrameType]:
         return read()
     # In Python 3.11, a garbage collection inside that call can deadlock the interpreter:
     # https://github.com/python/cpython/issues/106883
-    # `map` runs no bytecode between the steps, so a second thread cannot enable the collector in between.
-    steps: list[Callable[[], Any]] = [gc.disable, read, gc.enable]
-    frames: dict[int, FrameType]
-    _, frames, _ = map(operator.call, steps)
-    return frames
+    # `map` runs no bytecode between these calls, so a second thread cannot enable the collector in between.
+    _, frames, _ = map(operator.call, [gc.disable, read, gc.enable])
+    return cast("dict[int, FrameType]", frames)
