@@ -125,11 +125,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others,
@@ -189,11 +187,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others,
@@ -436,11 +432,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others

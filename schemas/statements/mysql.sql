@@ -126,11 +126,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others
@@ -185,11 +183,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others
@@ -424,11 +420,9 @@ SELECT payload,
         COALESCE(
             fair_key,
             (
-                SELECT ''
+                SELECT LEFT(MIN(fair_key), 0)
                 FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
                 WHERE fair_key > :low AND fair_key < :high
-                ORDER BY fair_key
-                LIMIT 1
             )
         )
     ) AS others

@@ -212,7 +212,7 @@ def _claim_on_innodb(
         ordered_by, chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by,
         reserved_token, CAST(UTC_TIMESTAMP(6) AS CHAR),
         CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL,
-        {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)")}
+        {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)", by_minimum=True)}
     ) AS others"""
     if getattr(connection.dialect, "is_mariadb", False) and not wanted.ids:
         rows = _lock_by_primary_key(connection, tables, columns, wanted)

@@ -67,6 +67,21 @@ def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database, histo
     assert costly == {}
 
 
+@pytest.mark.slow
+@pytest.mark.databases("mysql", "mariadb")
+def test_a_claim_does_not_read_the_keys_of_other_lanes_if_the_table_was_last_seen_empty(fresh_database, server):
+    """MySQL chooses the same plan with fresh statistics, now and then, if one lane has nearly all rows."""
+    engine = sa.create_engine(fresh_database.url, isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)
+    with Queue(fresh_database.url) as queue, engine.connect() as connection:
+        queue.metadata.create_all(connection)
+        connection.exec_driver_sql("ALTER TABLE sqlqueue_jobs STATS_AUTO_RECALC = 0")
+        fill(queue, 2000)
+        connection.exec_driver_sql("FLUSH TABLE sqlqueue_jobs")  # loads the stored statistics, as a restart does
+        with metering(Crowd(queue, engine, server)) as readings:
+            take_turns(queue)
+    assert max(one.rows for one in readings if "AS keyed" in one.statement) <= BOUND
+
+
 def test_claims_seldom_ask_for_keys_where_that_is_slow(queue):
     """Under an old snapshot the question passes over all finished jobs with keys."""
     job, clock, asking = queue.job(name="job")(lambda: None), ManualClock(queue), "fair_key >"
