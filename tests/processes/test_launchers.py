@@ -84,9 +84,24 @@ def test_a_deploy_lets_the_running_job_finish(host, launcher, worker, target):
 
 
 @pytest.mark.parametrize("options", ["", "--processes 1"])
+def test_a_sigterm_that_a_launcher_passes_on_late_does_not_force_the_stop(host, options):
+    host.push("wait")
+    worker = host.work(options)
+    host.notes("wait")
+    worker.process.terminate()
+    worker.await_log("no more jobs are taken")
+    time.sleep(1.1)  # supervisord looks for signals once a second
+    worker.process.terminate()
+    time.sleep(0.5)  # for a signal that would cut the job short
+    (host.folder / "go").touch()
+    assert worker.wait() == 0
+    assert (host.queue.find(), host.queue.failed.count()) == ([], 0)
+
+
+@pytest.mark.parametrize("options", ["", "--processes 1"])
 @pytest.mark.parametrize(
     ("first", "pause", "second"),
-    [(signal.SIGTERM, 1.1, signal.SIGTERM), (signal.SIGINT, 0, signal.SIGINT), (signal.SIGINT, 0, signal.SIGTERM)],
+    [(signal.SIGTERM, 3.1, signal.SIGTERM), (signal.SIGINT, 0, signal.SIGINT), (signal.SIGINT, 0, signal.SIGTERM)],
 )
 def test_other_pairs_of_signals_force_the_stop(host, options, first, pause, second):
     host.push("wait")

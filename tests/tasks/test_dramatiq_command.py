@@ -237,7 +237,7 @@ def test_a_second_signal_returns_the_running_message(shop, queue, observer):
     shop.await_notes("fork")
     main.terminate()
     eventually(lambda: "Shutting down" in shop.read())
-    time.sleep(1.1)  # an earlier SIGTERM is taken for a copy
+    time.sleep(3.1)  # an earlier SIGTERM is taken for a copy
     main.terminate()
     assert main.wait(PATIENCE) == 1
     assert [job["reserved_until"] for job in jobs(observer, queue)] == [None]

@@ -21,7 +21,8 @@ __all__ = ["SHOW_STACKS", "SigtermCopies", "in_main_thread", "is_unused", "tuned
 
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
 SHOW_STACKS: int | None = getattr(signal, "SIGUSR1", None)
-COPY_WITHIN = 1.0  # seconds
+COPY_WITHIN = 3.0
+"""In seconds. supervisord takes up to one to pass a signal on, and longer on a busy host."""
 SWITCH_INTERVAL = 0.0005
 DEFAULT_SWITCH_INTERVAL = 0.005
 MAX_FROZEN_BY_PYTHON = 2000
