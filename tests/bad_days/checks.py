@@ -3,6 +3,7 @@ Compares the ledger with what the pattern's page has promised. Of the queue it a
 """
 
 import json
+import time
 from collections import Counter
 
 import sqlalchemy as sa
@@ -50,6 +51,7 @@ def has_open_transaction(database):
                 return True
         return False
     else:
+        time.sleep(0.11)  # InnoDB refreshes `innodb_trx` only when nobody has read it for 0.1 s
         sessions = f"SELECT id FROM {process_table(engine)} WHERE db = DATABASE() AND id <> CONNECTION_ID()"
         query = f"SELECT 1 FROM information_schema.innodb_trx WHERE trx_mysql_thread_id IN ({sessions})"
     return bool(database.committed(query))
