@@ -210,6 +210,7 @@ def _locks(statement: str) -> bool:
 
 @cache
 def _writes(statement: str) -> bool:
+    statement = re.sub(r"^SET STATEMENT .*? FOR ", "", statement)  # with MariaDB's prefix, an UPDATE would look like a lock
     return re.search(r"\b(INSERT|(?<!FOR )UPDATE|DELETE)\b", statement) is not None
 
 
