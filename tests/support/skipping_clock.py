@@ -27,15 +27,17 @@ class SkippingClock:
 
     def skip(self, seconds: float) -> None:
         """Sleeping threads notice it when they wake. The database keeps its own clock."""
-        new = self._file.with_suffix(".new")
-        new.write_text(str(self.skipped() + seconds))
-        new.replace(self._file)  # atomic, as it may be read at any moment
+        # It may be read at any moment, and Windows cannot replace a file that is open.
+        with self._file.open("a") as file:
+            file.write(f"{seconds}\n")
 
     def as_time_module(self) -> SimpleNamespace:
         return SimpleNamespace(**vars(time) | {"monotonic": self})
 
     def skipped(self) -> float:
-        return float(self._file.read_text()) if self._file.exists() else 0.0
+        text = self._file.read_text() if self._file.exists() else ""
+        complete_lines = text.split("\n")[:-1]
+        return sum(map(float, complete_lines))
 
 
 def follow_skips() -> None:
