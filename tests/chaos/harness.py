@@ -43,7 +43,7 @@ from tests.chaos.network import ENGINES, rage_on_network
 from tests.chaos.outage import WAYS, rage_with_outages
 from tests.chaos.shards import rage_on_shards
 from tests.support.internals import tables_of
-from tests.support.servers import NAMES, SCHEMES, Servers
+from tests.support.servers import NAMES, PORT_SET, SCHEMES, Servers
 
 CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication, "citus": citus}
 PLACES = (*NAMES, *CLUSTERS)
@@ -166,6 +166,8 @@ class Storm:
                 thread.start()
             self._rage(seconds)
             self.calm.set()
+            # PostgreSQL's shutdown waits a minute for a client that was frozen while it connected.
+            self._thaw_all()
             for thread in beside:
                 thread.join()
             self._drain()
@@ -173,6 +175,10 @@ class Storm:
             self._finish_trips()
             evidence = self._collect()
             self._judge_trips()
+        except Exception as error:  # an earlier violation may be its cause, such as a server that did not come back
+            for violation in self.violations:
+                error.add_note(f"VIOLATION [{violation.check}] {violation.text}")
+            raise
         finally:
             self.calm.set()
             self._kill_all()
@@ -317,6 +323,11 @@ class Storm:
         self.incidents.frozen.append((actor.role.name, actor.froze, time.time()))
         actor.signal(signal.SIGCONT)
 
+    def _thaw_all(self) -> None:
+        for actor in self.actors:
+            if actor.thaws is not None:
+                self._thaw(actor)
+
     # --- beside it
 
     def _strike(self) -> None:
@@ -349,9 +360,6 @@ class Storm:
         """
         No more pushes, no more blows: the workers have to come to an end, poisoned ones replaced.
         """
-        for actor in self.actors:
-            if actor.thaws is not None:
-                self._thaw(actor)
         (self.folder / trip_clients.CALM).touch()
         for kind in ("producer", "operator", "locker"):
             self._dismiss(kind)
@@ -445,7 +453,11 @@ def arena_of(database: str, url: str | None, folder: Path) -> Iterator[Arena]:
                 sys.exit(f"{database}: {reason}")
             server = servers.get(database)
             assert server.instance is not None
-            yield Arena(database, [server.shared.url], restarts_of(server.instance))
+            try:
+                yield Arena(database, [server.shared.url], restarts_of(server.instance))
+            except DBAPIError as error:
+                error.add_note(f"The server's log ends with:\n{server.instance.last_words()}")
+                raise
         finally:
             servers.close()
 
@@ -507,7 +519,10 @@ def rage_together(databases: Sequence[str], minutes: float, seed: int, *, server
     command = [sys.executable, "-m", "tests.chaos.harness", "--minutes", str(minutes), "--seed", str(seed)]
     command += ["--servers-only"] if servers_only else []
     command += ["--series-only"] if series_only else []
-    storms = [subprocess.Popen([*command, "--database", database]) for database in databases]
+    storms = [
+        subprocess.Popen([*command, "--database", database], env=os.environ | {PORT_SET: str(number)})
+        for number, database in enumerate(databases)
+    ]
     return max(storm.wait() for storm in storms)
 
 

@@ -7,6 +7,8 @@ Longer runs: `nox -s chaos -- --database mysql --minutes 10`.
 from __future__ import annotations
 
 import json
+import random
+import threading
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -24,6 +26,7 @@ from tests.chaos.harness import Storm
 from tests.support.internals import tables_of
 from tests.support.servers import Database, Server
 from tests.support.stepped import SteppedWorker
+from tests.support.workers import eventually
 
 SEED = 20240229
 SECONDS = 13.0
@@ -304,6 +307,28 @@ def test_the_jobs_of_bursts_form_series_and_are_noted_as_followers(
             worker.run_until(lambda done=12 * number: worker.counts["done"] == done)  # type: ignore[misc]
     queue.close()
     assert {run.push for run in read_journals(tmp_path).runs if run.is_follower} == set(names)
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.integration
+def test_a_storm_thaws_its_workers_before_it_waits_for_the_last_strike(database: Database, tmp_path: Path) -> None:
+    striking = threading.Event()
+
+    class EndsDuringAStrike(Storm):
+        def _rage(self, seconds: float) -> None:
+            self._start("worker")
+            self._freeze(self.actors[0])
+            striking.wait()
+
+    def restart_that_waits_for_a_frozen_client(dice: random.Random) -> str:
+        striking.set()
+        eventually(lambda: storm.incidents.frozen, "the worker is thawed")
+        return "server restart"
+
+    arena = Arena("sqlite", [database.url], restart_that_waits_for_a_frozen_client, strikes_after=(0.0, 0.0))
+    storm = EndsDuringAStrike(arena, SEED, tmp_path, series_only=True)
+    report = storm.run(0)
+    assert not report.violations, str(report)
 
 
 @pytest.mark.chaos

@@ -43,6 +43,8 @@ SYNC_DRIVERS = {"sqlite": ["pysqlite"], "postgresql": ["psycopg", "psycopg2"], "
 ASYNC_DRIVERS = {"sqlite": ["aiosqlite"], "postgresql": ["asyncpg", "psycopg"], "mysql": ["asyncmy"], "mariadb": ["aiomysql"]}
 USER, PASSWORD = "sqlqueue", "test-password"
 MYSQL_HOME = Path(os.environ.get("SQLQUEUE_MYSQL_HOME", "/var/cache/sqlqueue-mysql"))
+PORT_SET = "SQLQUEUE_TEST_PORT_SET"
+"""The variable that numbers parallel processes which pytest has not started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,15 +129,16 @@ def output_of(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
-def port_sequence() -> Iterator[int]:
+def port_sequence(environ: Mapping[str, str]) -> Iterator[int]:
     """Ports below the kernel's ephemeral range. Parallel test processes get disjoint sets, so none takes the port of a stopped server."""
     processes = 16
-    number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw-1").removeprefix("gw")) + 1
+    xdist_worker = int(environ.get("PYTEST_XDIST_WORKER", "gw-1").removeprefix("gw"))
+    number = int(environ.get(PORT_SET, xdist_worker + 1))
     ports = range(20_000 + number % processes, 32_000, processes)
     return cycle(random.sample(ports, len(ports)))
 
 
-PORTS = port_sequence()
+PORTS = port_sequence(os.environ)
 
 
 def free_port() -> int:
@@ -185,6 +188,7 @@ class Instance:
         self.port = free_port()
         self.url = URL.create(SCHEMES[self.name], USER, PASSWORD, "127.0.0.1", self.port, self.maintenance_database())
         self.process: subprocess.Popen[bytes] | None = None
+        self.has_answered = False
         home.mkdir(parents=True)
         self.prepare()
 
@@ -206,12 +210,13 @@ class Instance:
         deadline = time.monotonic() + timeout
         self.launch()
         while not self.answers():
-            if not self.running and time.monotonic() < deadline - timeout + 5:
-                time.sleep(0.3)  # after a kill its orphans may hold the data folder for a moment
-                self.launch()
-            elif not self.running or time.monotonic() > deadline:
+            if time.monotonic() > deadline or not (self.running or self.has_answered):
                 raise RuntimeError(f"{self.name} does not start:\n{self.last_words()}")
+            if not self.running:
+                time.sleep(0.3)  # after a kill, its orphans hold the data folder until they have ended
+                self.launch()
             time.sleep(0.05)
+        self.has_answered = True
 
     def stop(self) -> None:
         """Shut the server down as an administrator would, and wait for it."""
