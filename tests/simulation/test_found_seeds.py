@@ -11,7 +11,7 @@ from tests.support.simulation.steps.world import FlowWorld
 from tests.support.simulation.world import World
 
 FOUND = {
-    "sqlite": {World: [3026973573, 3650787519], PermitWorld: [756558603, 829906823, 1172428784]},
+    "sqlite": {World: [3026973573, 3250553751, 3650787519], PermitWorld: [756558603, 829906823, 1172428784]},
     "postgresql": {World: [22, 117, 3650787519], PermitWorld: [153]},
     "mysql": {PermitWorld: [384, 399, 404, 848983068, 1136466370, 2567996303]},
     "mariadb": {FlowWorld: [303], PermitWorld: [488, 595]},

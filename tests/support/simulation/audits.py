@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.internals import is_lost
 from tests.support.simulation.best_effort import best_effort
-from tests.support.simulation.history import LIMITS, TWO_SECONDS, Batch, Job, Run
+from tests.support.simulation.history import LIMITS, TWO_SECONDS, Batch, Job, Lease, Run
 
 if TYPE_CHECKING:
     from tests.support.simulation.workers import Worker
@@ -81,10 +81,14 @@ def check_exit(world: World, worker: Worker) -> None:
         lease = job.lease
         if lease is not None and lease.worker is worker and worker.is_healthy(min(lease.claimed_at, worker.stopping_since)):
             is_cut_short = worker.has_crashed or (worker.has_handed_back and "once" in job.handler)
-            may_go_on = job.is_chunked or job.is_transactional  # after a call of its handler
-            was_running = bool(lease.runs) and (may_go_on or lease.runs[-1].ended >= worker.last_try_at - 3 * world.preemption)
-            assert is_cut_short and was_running, f"W4 {worker} exits, and leaves {lease} behind"  # noqa: PT018
+            assert is_cut_short and _was_running(world, lease), f"W4 {worker} exits, and leaves {lease} behind"  # noqa: PT018
     assert worker.has_handed_back or worker.has_crashed or not worker.runs(), f"W4 {worker} exits while its handlers run"
+
+
+def _was_running(world: World, lease: Lease) -> bool:
+    """Whether the job still ran when its worker last tried to record outcomes."""
+    may_go_on = lease.job.is_chunked or lease.job.is_transactional  # after a call of its handler
+    return bool(lease.runs) and (may_go_on or lease.runs[-1].ended >= lease.worker.last_try_at - 3 * world.preemption)
 
 
 @best_effort
@@ -200,12 +204,17 @@ def is_revocation(key: str) -> bool:
     return key.startswith("revoked:")
 
 
+def _is_abandoned(world: World, lease: Lease) -> bool:
+    """Whether its worker could not report that the handler has stopped, so that the lease has to expire."""
+    return lease.worker.has_had_trouble or (lease.worker.has_handed_back and _was_running(world, lease))
+
+
 def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
     if table == "controls":
         name, history = str(row["name"]), world.history
         if name.startswith("stopping:") and not name.endswith("journal"):  # a hold. That of a cancelled job without keys just expires
             leases = [lease for lease in history.by_id[int(name.split(":")[1])].leases if name.endswith(lease.token)]
-            return any(not one.job.gates or one.worker.was_killed or one.worker.troubles or one.worker.has_crashed for one in leases)
+            return any(not lease.job.gates or _is_abandoned(world, lease) for lease in leases)
         return not name.startswith("pause")
     if table == "workers":
         return any(worker.name == row["id"] and (worker.was_killed or worker.troubles) for worker in world.workers)

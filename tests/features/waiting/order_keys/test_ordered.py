@@ -224,6 +224,23 @@ def test_the_next_job_waits_for_a_cancelled_one_that_still_runs(queue: Queue) ->
     assert ran == ["first", "second"]
 
 
+def test_nothing_is_left_of_a_cancelled_job_whose_worker_has_gone(queue, send, seen, database):
+    push(queue, send, "a 1", "a 2")
+    [delivery] = queue.claim(lease=600)
+    assert queue.cancel(delivery.id)
+    stored = f"SELECT name FROM {tables_of(queue).controls.name} WHERE name LIKE 'stopping:%' OR name LIKE 'cancel:%'"
+    with SteppedWorker(queue) as worker:
+        worker.maintain(60)
+        worker.advance(3)
+        assert seen == []
+        assert len(database.committed(stored)) == 2
+        Clock(queue).advance(hours=1)
+        worker.maintain(60)
+        worker.advance(3)
+    assert seen == ["a 2"]
+    assert database.committed(stored) == []
+
+
 def test_blocked_keys_do_not_slow_the_others(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
     """Ten keys whose first job runs elsewhere, each with ten more behind it, and plain jobs."""
     push(queue, send, *(f"k{key} stuck" for key in range(10)))
