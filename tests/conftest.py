@@ -8,6 +8,7 @@ restricts one test. A test that stops a server or changes its settings is marked
 These marks are added here, and CONTRIBUTING.md says which command runs them:
 
     integration    The test is `slow`, or uses a database server or one of `INTEGRATION_FIXTURES`. Other expensive tests set it themselves.
+    slow           A test that is marked `explore` by hand. Other slow tests set it themselves.
     core           A test of the folders in `levels.CORE` that is not `integration`.
     every_version  A test of those folders, or one about locks or races.
     release_only   A case that `sampled` or SQLQUEUE_TEST_ROTATION leaves out.
@@ -201,6 +202,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
+    if item.get_closest_marker("explore"):  # new seeds and long runs; the repetitions that get this mark below stay fast
+        item.add_marker(pytest.mark.slow)
     marks = marks_of(item)
     server = item.callspec.params["server"] if "server" in item.fixturenames else None
     name = server[0] if isinstance(server, tuple) else None  # else it runs on none

@@ -6,9 +6,9 @@ import shlex
 from dataclasses import dataclass, field, replace
 
 from tests.support import misses
+from tests.support.levels import ALL_BUT_SLOW
 
 ALWAYS = {"SQLQUEUE_TEST_DEPENDENCIES": "newest", "SQLQUEUE_TEST_REUSE": "0"}
-ALL_BUT_SLOW = ("-m", "not slow and not chaos and not release_only and not compatibility")
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,10 @@ def in_parts(whole, count):
 
 
 def variants_of(name, sessions):
-    return [session for session in sessions if session.startswith(f"{name}(")]
+    variants = [session for session in sessions if session.startswith(f"{name}(")]
+    if not variants:
+        raise LookupError(f"nox lists no variant of the session {name}")
+    return variants
 
 
 def simulation_rounds(sessions, random):

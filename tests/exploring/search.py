@@ -33,7 +33,8 @@ class Result(NamedTuple):
 
 
 def list_sessions():
-    listed = subprocess.run([*NOX, "--list", "--json"], capture_output=True, text=True, check=True)
+    # As JSON, nox lists only the selected sessions.
+    listed = subprocess.run([*NOX, "--list", "--json", "--keywords=not explore"], capture_output=True, text=True, check=True)
     return [session["session"] for session in json.loads(listed.stdout)]
 
 

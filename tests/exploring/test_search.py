@@ -36,6 +36,12 @@ def test_each_pass_over_the_chaos_has_every_round_and_new_seeds():
     assert [round.session for round in first if round in second] == ["memory(mysql)"]
 
 
+@pytest.mark.parametrize("kind", ["chaos", "cases"])
+def test_a_session_that_nox_does_not_list_is_an_error(kind):
+    with pytest.raises(LookupError, match="nox lists no variant"):
+        KINDS[kind](["tests"], Random(0))
+
+
 def test_misses_are_not_counted_where_faults_are_planted():
     assert [round for round in KINDS["cases"](SESSIONS, Random(0)) if misses.VARIABLE in round.environment("file")] == []
 

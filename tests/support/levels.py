@@ -15,6 +15,9 @@ DATABASE = re.compile(r"\b(sqlite|postgresql|mysql|mariadb)\b")
 NOT_IN_GATE = {"release_only", "explore", "skip"}
 """A case with one of these marks has no place in a sample or a rotation."""
 
+ALL_BUT_SLOW = ("-m", "not slow and not chaos and not release_only and not compatibility")
+"""The cases that `explore` runs on other versions of the databases."""
+
 CORE = ("acceptance/test_defining_uses.py", "model/*", "producer/*", "consumer/*", "worker/*", "execution/*", "lifecycle/*")
 """The way of a job from its push to its end."""
 

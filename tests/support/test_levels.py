@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_rotation
+from tests.support.levels import ALL_BUT_SLOW, CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_rotation
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -86,6 +86,12 @@ def run_module(folder, code, *options, **variables):
 @pytest.mark.parametrize(("variable", "value"), [("SQLQUEUE_TEST_ROTATION", "abc"), ("SQLQUEUE_TEST_PART", "0/3")])
 def test_a_wrong_rotation_or_part_is_refused(tmp_path, variable, value):
     assert f"{variable}: expected" in run_module(tmp_path, "", **{variable: value})
+
+
+@pytest.mark.integration
+def test_the_search_draws_no_new_seeds_on_other_versions_where_a_miss_would_fail_it(tmp_path):
+    code = "import pytest\n@pytest.mark.explore\ndef test_new_seeds(): assert False\ndef test_case(): assert True"
+    assert " 1 passed, 1 deselected" in run_module(tmp_path, code, *ALL_BUT_SLOW)
 
 
 @pytest.mark.integration
