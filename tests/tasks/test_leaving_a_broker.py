@@ -67,6 +67,9 @@ class Deployment:
         (code,) = re.findall(r'python -c "(.*)"', RECIPE.read_text())
         self.run(code.replace("billing", MODULE))
 
+    def await_idle_worker(self):
+        self.run(f"from {MODULE} import app\nwhile any(app.control.inspect(limit=1, timeout=30).active().values()): pass")
+
     def move(self, command, *arguments, may_kill=True):
         def start():
             return self.host.python("-u", "-m", "sqlqueue", command, "--app", MODULE, "env:SHOP_BROKER", *arguments)
@@ -150,6 +153,7 @@ def test_two_queues_move_in_turn_and_go_back(host, monkeypatch, database, has_ki
     later = {label for label in due if label.startswith("tomorrow")}
     with suppress(AssertionError):  # the comparison below names what is missing
         eventually(lambda: due.keys() - later <= dict(shop.notes("ran")).keys())
+    shop.await_idle_worker()  # a quorum queue may drop an acknowledgement that Celery sends as it closes its channel
     assert both.stop() == 0
     runs = shop.notes("ran")
     assert dict(runs).keys() == due.keys() - later
