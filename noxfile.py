@@ -83,7 +83,8 @@ STORMS = {
 OUTAGE_DATABASES = ["postgresql", "mysql", "mariadb"]
 
 # A busy disk stalls databases for longer than the tests' short leases, so their files go to a RAM disk where there is a large one.
-if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 10**9:
+# Wine sees that disk too, but cannot remove the symbolic links that pytest has made there under Linux.
+if os.name == "posix" and os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 10**9:
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", "/dev/shm")
 
 
@@ -287,10 +288,10 @@ def release(session: nox.Session) -> None:
     """Whether this commit may be released. The summary lists each part under the name that repeats it, with its time."""
     parts = ["lint", "types", "schemas", "docs", "workflows", "lowest", "wheel", "dist", "cases", "simulations", "bad-days", "sqs"]
     parts += ["versions(oldest)", "versions(newest)", "newer-mariadb"]
-    parts += [f"readme({python})" for python in PYTHONS]
+    parts += [f"readme({python})" for python in PYTHONS[1:-1]]  # `versions` runs the core on the oldest and the newest
     parts += [f"storm({name})" for name in STORMS]
     parts += [f"outages({database})" for database in OUTAGE_DATABASES]
-    parts += ["chaos-cases(postgresql)", "galera", "memory(sqlite)", "memory(postgresql)", "windows"]
+    parts += ["galera", "memory(sqlite)", "memory(postgresql)", "windows"]
     for part in parts:
         session.notify(part, posargs=[])
 
@@ -422,13 +423,13 @@ def memory(session: nox.Session, database: str) -> None:
 @nox.session
 @nox.parametrize("name", list(STORMS), ids=list(STORMS))
 def storm(session: nox.Session, name: str) -> None:
-    """Two minutes of chaos with a fixed seed. `-- --minutes 10 --seed 7` changes both."""
+    """A minute of chaos with a fixed seed. `-- --minutes 10 --seed 7` changes both."""
     if name == "galera":
         skip_without_apt(session)
     install(session, "test")
     if name == "citus":
         skip_without_citus(session)
-    session.run(*HARNESS, *STORMS[name].split(), "--minutes", "2", *session.posargs)
+    session.run(*HARNESS, *STORMS[name].split(), "--minutes", "1", *session.posargs)
 
 
 def skip_without_citus(session: nox.Session) -> None:

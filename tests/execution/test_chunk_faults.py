@@ -212,7 +212,7 @@ def test_callbacks_of_two_batches_get_their_own_calls_and_other_handlers_one_for
 
 
 @pytest.mark.any_database
-@pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.release_only)])
+@pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.explore)])
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
 def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, restart_hang_timer, share, count):
     caplog.set_level("CRITICAL", "sqlqueue")

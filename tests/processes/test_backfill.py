@@ -32,7 +32,7 @@ def users(queue: Queue, observer: Engine) -> Iterator[None]:
 @pytest.mark.any_database
 @pytest.mark.usefixtures("users")
 @pytest.mark.parametrize(
-    ("rows", "stops"), [pytest.param(2000, 2, marks=pytest.mark.slow), pytest.param(100_000, 20, marks=pytest.mark.release_only)]
+    ("rows", "stops"), [pytest.param(2000, 2, marks=pytest.mark.slow), pytest.param(100_000, 20, marks=pytest.mark.explore)]
 )
 def test_a_backfill_changes_each_row_once(host: Host, shop: Queue, engine: Engine, observer: Engine, rows: int, stops: int) -> None:
     with engine.begin() as connection:

@@ -118,7 +118,7 @@ def test_each_committed_message_takes_effect_once_and_in_order(relay_through_cra
     relay_through_crashes(Redis, keys=10, waves=2, steps=50, size=20, lease=3)
 
 
-@pytest.mark.release_only
+@pytest.mark.explore
 @pytest.mark.databases("postgresql")
 def test_a_hundred_thousand_messages_take_effect_once_and_in_order(relay_through_crashes):
     relay_through_crashes(RabbitMQ, keys=100, waves=4, steps=250, size=500, lease=10)

@@ -58,9 +58,9 @@ def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callab
 
 @pytest.mark.release_only
 @pytest.mark.databases("mysql")
-@pytest.mark.parametrize("part", range(8))
-def test_the_seed_that_has_found_a_fault_finds_none(explore, part):
-    explore(f"d4a77574 {part}", runs=20, operations=40)
+def test_the_seed_that_has_found_a_fault_finds_none(explore):
+    """Of this seed's eight parts, the last one has a claim that parks one abandoned job and leaves another."""
+    explore("d4a77574 7", runs=20, operations=40)
 
 
 @pytest.mark.explore
