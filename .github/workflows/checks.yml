@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container: &debian
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       # The tests kill processes, whose orphans need an init. Their databases go to a RAM disk if it is large.
       options: --init --shm-size=8g
       # The checkout belongs to another user than the container's root.
@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: python -m venv .venv && .venv\Scripts\pip install -q . nox uv && .venv\Scripts\sqlqueue demo
       - run: .venv\Scripts\nox
 
