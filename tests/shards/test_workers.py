@@ -166,6 +166,21 @@ async def test_async_handlers_of_all_shards_share_one_loop_and_lifespan(engines,
     assert (loops["eu"] is asyncio.get_running_loop()) == on_this_loop
 
 
+def test_a_worker_whose_event_loop_cannot_start_ends_and_keeps_the_job(queue, monkeypatch):
+    @queue.job(name="look")
+    async def look():
+        pass
+
+    def run_out_of_files():
+        raise OSError("Too many open files")
+
+    monkeypatch.setattr(asyncio.events, "new_event_loop", run_out_of_files)
+    look.options(shard="eu").enqueue_now()
+    with pytest.raises(OSError, match="Too many open files"):
+        run_beside(Worker(queue)).result(PATIENCE)
+    assert queue.shard("eu").size("default") == 1
+
+
 @pytest.mark.slow
 @pytest.mark.databases("sqlite", "postgresql")
 def test_the_child_of_an_isolated_job_finds_its_shard_in_the_whole_queue(deploy, engines):
