@@ -135,6 +135,9 @@ def wait():
     return "finished"
 
 
+if "slow_beat" in USES:
+    signals.beat_init.connect(lambda **arguments: wait(), weak=False)
+
 app.task(name="wait")(wait)
 app.task(name="wait_late", acks_late=True, reject_on_worker_lost=True)(wait)
 

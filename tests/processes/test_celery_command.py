@@ -303,6 +303,16 @@ def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
     assert outcome(result) == "finished"
 
 
+def test_beat_ends_if_its_worker_was_killed_while_beat_was_starting(shop, host):
+    shop.configure("slow_beat")
+    worker = shop.start("-c 1 -B")
+    (beat,) = host.notes("waiting")
+    host.notes("worker_ready")
+    worker.stop(signal.SIGKILL)
+    shop.go()
+    await_death(beat)
+
+
 @pytest.mark.parametrize("command", ["celery", "sqlqueue"])
 def test_without_its_template_a_worker_finishes_its_task_and_exits(shop, host, command):
     running = shop.send("wait")

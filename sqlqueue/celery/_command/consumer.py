@@ -12,6 +12,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
+import billiard
 from celery.exceptions import WorkerShutdown
 
 from celery import bootsteps, platforms, signals
@@ -210,3 +211,7 @@ def _end_with_worker(**signal: object) -> None:
     Make the beat process of `celery worker -B` die with its worker. It would go on sending beside the next one.
     """
     platforms.set_pdeathsig("SIGKILL")
+    # That signal never comes if the worker has died already, while beat was reading its schedule.
+    worker = billiard.current_process()._parent_pid  # noqa: SLF001  # billiard has no `parent_process`
+    if os.getppid() != worker:
+        os._exit(1)
