@@ -191,7 +191,8 @@ def rows_for(observer: Engine, queue: Queue, name: str) -> dict[str, int]:
 
 def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine) -> None:
     def look(host: Host) -> tuple[datetime, datetime]:
-        if story.ids[host.name]["left"] not in jobs_in(observer, queue):  # until then our claim would rightly take that job
+        # Until then our claim may rightly get a job: a skip of the clock makes the host return those that it has not started.
+        if is_done(host):
             story.stolen += queue.claim(host.name, limit=9)
         moment = moment_of(observer)
         until = jobs_in(observer, queue)[story.ids[host.name]["wait"]]["reserved_until"]
