@@ -9,6 +9,7 @@ import json
 import os
 import re
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from alembic import command
@@ -55,7 +56,8 @@ def test_the_upgrade_keeps_a_job_and_satisfies_the_doctor(directory: Path, versi
         shop.place_order(session, "ann@example.com")
     migrate, doctor = calls_of_sqlqueue("docs/operations/upgrading.md")
     assert f"version {migrations.VERSION}" in run(*migrate).output
-    with working(shop.queue):
+    # A command closes its queue. Here the worker shares it, and a connection in use would be left to the garbage collector.
+    with patch.object(shop.queue, "close"), working(shop.queue):
         eventually(lambda: shop.queue.workers() and shop.queue.size("default") == 0)
         run(*doctor)
     with shop.Session(shop.engine) as session:
