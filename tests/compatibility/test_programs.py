@@ -1,5 +1,5 @@
 """
-A program that was written against a release keeps working.
+A program that follows the manual of the last release keeps working, unless the changelog has its upgrade step.
 """
 
 import re
@@ -9,25 +9,17 @@ from functools import cache
 import griffe
 import pytest
 
-from tests.support.releases import ROOT, TODAY, Release
+from tests.support.releases import LAST_RELEASE, ROOT, TODAY, Release
 
 pytestmark = pytest.mark.compatibility
 
-EXEMPT = {
+PRIVATE = {
     r"\S+\(_": "private parameters",
     r"(Job|BoundJob|Death|InlineRuns)\.__init__": "only the library makes them, from its private parts",
     r"(FailedJobs|Batches|Schedules|Headers)\.__init__": "only a Queue makes them, from its private parts",
-    r"Delivery\.__init__\(until_started\) moved": "the releases differ in the 13th position, and the later one stands",
-    r"sqlqueue\.cli\.work\.work\(": "click replaces the function with a command, whose flags are compared below",
-    r"Queue removed base": "private mixins",
-    r"(Queue\.(wakes|interception|subscribers|routing|effective)|BoundJob\.producer) removed": "they took or returned private types",
-    r"(Death\.strikes|Drained\.add|Pushes\.push|InlineRuns\.(push|once|commits|first_times|takes_any_session))\b": "hooks for the library",
-    r"(ClaimingMethods\.claim|Worker\.__init__)\(queues\) changed default": "all queues: see docs/operations/upgrading-older.md",
-    r"(Queue|JobContext)\.__init__\((queue_middleware|headers)\) changed default": "None means the same as the empty mapping",
-    r"DefiningMethods\.schedule\(timezone\) changed default": "None is the time zone of the queue, which is UTC unless it is given",
-    r"FailedJobs\.count\((self|queue)\) changed kind": "as a keyword it is one of the filters",
-    r"Headers\.(are_read|reading) removed": "hooks for the library",
 }
+BREAKS = {}
+"""Each difference from the last release, as the tests below print it, with words from its upgrade step in the changelog."""
 # Users reach these through attributes and results, where griffe does not look.
 REACHED = """
 import sqlqueue
@@ -39,7 +31,7 @@ for name in dir(queue):
 """
 
 
-@cache  # each release is compared with today's code, which takes seconds to read
+@cache  # a package takes seconds to read
 def api_of(release):
     """The package as griffe sees it, and the classes of a queue's attributes."""
     package = griffe.load("sqlqueue", search_paths=[release.packages], try_relative_path=False)
@@ -53,7 +45,7 @@ def api_breaks(old, new):
     for name in old_parts:
         pairs.append((before[old_parts[name].removeprefix("sqlqueue.")], after[new_parts[name].removeprefix("sqlqueue.")]))
     found = {describe(one) for pair in pairs for one in griffe.find_breaking_changes(*pair) if matters(one, before)}
-    return sorted(text for text in found if not any(re.match(pattern, text) for pattern in EXEMPT))
+    return sorted(text for text in found if not any(re.match(pattern, text) for pattern in PRIVATE))
 
 
 def matters(breakage, before):
@@ -92,24 +84,43 @@ def missing_surface(old, new):
     return sorted(surface_of(old) - surface_of(new))
 
 
+def without_upgrade_step(differences, breaks, changelog):
+    newest = changelog.split("\n## ")[1]
+    steps = " ".join(newest.partition("### Upgrading")[2].partition("\n### ")[0].split())
+    return [difference for difference in differences if difference not in breaks or breaks[difference] not in steps]
+
+
+def unexplained(differences):
+    return without_upgrade_step(differences, BREAKS, (ROOT / "CHANGELOG.md").read_text())
+
+
+@pytest.fixture
+def release(built):
+    return built(LAST_RELEASE)
+
+
 def test_public_names_and_signatures_are_kept(release):
-    assert api_breaks(release, TODAY) == []
+    assert unexplained(api_breaks(release, TODAY)) == []
 
 
 def test_commands_flags_routes_and_metrics_are_kept(release):
-    assert missing_surface(release, TODAY) == []
+    assert unexplained(missing_surface(release, TODAY)) == []
 
 
-def test_the_examples_of_a_release_pass_their_tests(release):
-    if release.name == "0.1":  # one of them expects the error message of a sensitive job: see docs/operations/upgrading-older.md
-        path = release.source / "examples/fastapi_orders/test_orders.py"
-        path.write_text(
-            path.read_text().replace("the card was declined", "the message is not recorded, as the job has a Sensitive argument")
-        )
-    assert " passed" in TODAY.python("-m", "pytest", "-q", "-p", "no:cacheprovider", cwd=release.source / "examples")
+def test_the_examples_of_the_release_pass_their_tests(release):
+    with TODAY.start("-m", "pytest", "-q", "-rfE", "-p", "no:cacheprovider", cwd=release.source / "examples") as process:
+        output = "".join(process.communicate())
+    assert " passed" in output, output
+    assert unexplained(re.findall(r"^(?:FAILED|ERROR) (\S+)", output, re.MULTILINE)) == [], output
 
 
-def test_a_removal_is_noticed(built, tmp_path):
+def test_a_difference_is_accepted_only_with_an_upgrade_step_in_the_newest_release():
+    changelog = "# Changelog\n\n## 3\n\n### Upgrading\n\n- Call\n  `a`.\n\n### New\n\n- Call `b`.\n\n## 2\n\n### Upgrading\n\n- Call `c`.\n"
+    breaks = {name: f"Call `{name}`." for name in "abc"}
+    assert without_upgrade_step("abcd", breaks, changelog) == ["b", "c", "d"]
+
+
+def test_a_removal_is_noticed(release, tmp_path):
     shutil.copytree(ROOT / "sqlqueue", tmp_path / "sqlqueue", ignore=shutil.ignore_patterns("__pycache__"))
     for path in (tmp_path / "sqlqueue").rglob("*.py"):
         code = path.read_text()
@@ -118,7 +129,7 @@ def test_a_removal_is_noticed(built, tmp_path):
         path.write_text(code.replace("OptionError(SqlQueueError, ", "OptionError(").replace(", LookupError):", "):"))
     broken = Release("broken", tmp_path, tmp_path)
     assert {"sqlqueue work --exit-on-stuck", "route GET /workers", "metric sqlqueue_database_up []"} <= set(
-        missing_surface(built("0.2"), broken)
+        missing_surface(release, broken)
     )
     removed = {"Queue.restart_workers removed", "FailedJobs.forget removed", "UnknownJob removed base", "OptionError removed base"}
-    assert removed <= set(api_breaks(built("0.2"), broken))
+    assert removed <= set(api_breaks(release, broken))

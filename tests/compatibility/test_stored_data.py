@@ -17,7 +17,7 @@ from sqlqueue.migrations import recorded_version
 from tests.compatibility.cases import CASES, LAST_IN_GATE
 from tests.compatibility.stored import PROBED
 from tests.support.installing import Project, connect, difference, table_names, tables_of
-from tests.support.releases import RELEASES, ROOT, TODAY
+from tests.support.releases import LAST_RELEASE, ROOT, TODAY
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility
@@ -78,13 +78,13 @@ def test_migrate_upgrades_what_a_release_has_stored(fresh_database, release):
 
 
 def test_today_runs_on_the_tables_of_the_last_release_without_a_migration(fresh_database, built):
-    filled = create_and_fill(built(list(RELEASES)[-1]), fresh_database.url)
+    filled = create_and_fill(built(LAST_RELEASE), fresh_database.url)
     assert_finishes(TODAY, fresh_database.url, filled)
 
 
 def test_the_last_release_runs_on_the_newest_tables(fresh_database, built):
     url = fresh_database.url
-    last = built(list(RELEASES)[-1])
+    last = built(LAST_RELEASE)
     TODAY.sqlqueue("migrate", url=url)
     assert_finishes(last, url, create_and_fill(last, url))
 

@@ -22,7 +22,9 @@ RELEASES = {
     "0.5": "ec02a2e6",
     "0.6": "bf342889",
     "0.7": "382f8f35",
+    "1.0": "dbd01ecd",
 }
+LAST_RELEASE = list(RELEASES)[-1]
 PROGRAMS = ROOT / "tests/compatibility"
 
 
