@@ -13,26 +13,18 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import database_of, is_temporary
-from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.schema import Tables
 from sqlqueue._database.versions import has_v2, require_v2
 from sqlqueue._driver.states import fence
 from sqlqueue._model.deliveries.outcomes import NotStarted, Release
 from sqlqueue._model.deliveries.own_headers import CHECKPOINT
-from sqlqueue._model.logs import log
 from sqlqueue._model.runs.halting import Halted, halt
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue.errors import StaleDelivery
 
 from .run_writes import halt_as_stale, halt_if_stopping, update_own_row, write_when_connected
-from .steps.own_sessions import OwnSessions
 
 __all__ = ["load_cursor", "save_checkpoint"]
-
-EARLY_CHECKPOINT = (
-    "job %d (%s) stores a checkpoint before its writes are committed, so a deploy or an error would lose them: "
-    "commit first, or let the handler take a Session as its first parameter"
-)
 
 
 def load_cursor(run: HandlerRun) -> None:
@@ -73,7 +65,6 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
         raise Halted
     if run.saw_lost:  # the cursor may be past work that the handler has skipped
         halt(run, Release())
-    _warn_of_uncommitted_writes(run)
     attempt = _attempt_after(run, cursor)
     write = partial(_write, run, cursor, attempt)
     try:
@@ -96,16 +87,6 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     if attempt != run.delivery.attempt:
         run.held.note(attempt=attempt)
     halt_if_stopping(run)
-
-
-def _warn_of_uncommitted_writes(run: HandlerRun) -> None:
-    """
-    Warn once of a checkpoint with uncommitted writes. It is no error, as existing programs may commit just after it.
-    """
-    sessions = session_watcher.get()
-    if isinstance(sessions, OwnSessions) and not run.has_early_checkpoint and sessions.has_uncommitted_writes():
-        run.has_early_checkpoint = True
-        log.warning(EARLY_CHECKPOINT, *run.held.label, job=run.delivery)
 
 
 def _attempt_after(run: HandlerRun, cursor: str) -> int:

@@ -19,6 +19,8 @@ from functools import partial
 from sqlalchemy import Pool, event
 
 from sqlqueue._database.connections.invalidation import release_locks
+from sqlqueue._database.connections.session_watch import outer_transactions
+from sqlqueue._database.patches.session_scopes import separate_scopes
 from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status, cause_of
 from sqlqueue._model.deliveries.own_headers import CHECKPOINT
 from sqlqueue._model.retry_or_fail import SETUP_RETRY_DELAY, count_free_retry
@@ -70,14 +72,16 @@ def run_delivery(
             load_cursor(run)
         handler = variables.run(call.prepare, in_session, loop)
         try:
-            if app.registry.scoped_sessions:
-                variables.run(call.watch_scoped_sessions)
             variables.run(handler)
         finally:
             del handler  # it holds the arguments, and a traceback may keep this frame alive
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
         return variables.run(_conclude, app, call, error, caught)
-    return variables.run(_conclude, app, call, None, caught)
+    else:
+        return variables.run(_conclude, app, call, None, caught)
+    finally:
+        if run.host.serves_caller:  # the next job of a test may write in a transaction that this one has begun
+            outer_transactions.set(variables.get(outer_transactions, ()))
 
 
 async def run_delivery_async(
@@ -112,13 +116,15 @@ async def run_delivery_async(
     try:
         if CHECKPOINT.name in run.held.delivery.headers:
             await run.in_thread(partial(load_cursor, run))
+        if not run.host.serves_caller:  # a test runs one job at a time, and may have registered a session of its own
+            separate_scopes()
         try:
             await call.prepare(in_session)()
         finally:
             if call.steps is not None and call.steps.has_uncommitted_steps:
                 await run.in_thread(call.steps.close)
-            if run.sessions is not None and run.sessions.needs_await:
-                await greenlet_spawn(run.sessions.close)
+            if (run.sessions is not None and run.sessions.needs_await) or (call.sessions and call.sessions.needs_await):
+                await greenlet_spawn(call.end_transactions)
     except BaseException as error:  # a SystemExit would end the loop
         is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
         ended(_conclude(app, call, error, caught, is_cut_off=is_cut_off))

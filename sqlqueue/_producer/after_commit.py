@@ -190,7 +190,7 @@ def _after_create(session: Session, transaction: SessionTransaction) -> None:
     opened = open_transaction(session) if transaction.nested else None
     if opened is not None:
         opened.savepoints[id(transaction)] = len(opened.pushes)
-    if (watcher := session_watcher.get()) is not None:
+    if transaction.parent is None and (watcher := session_watcher.get()) is not None:
         watcher.add(session)
     for action in session.__dict__.get(ON_BEGIN, ()):
         action()

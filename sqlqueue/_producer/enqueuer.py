@@ -16,6 +16,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.session_watch import unwatched
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.queue_sessions import is_async_instance
@@ -200,7 +201,7 @@ class Enqueuer:
         is_here = run is not None and database.shard in (None, run.host.shard)
         connection = sessions.test_connection if is_here and sessions is not None else None
         if connection is not None:
-            return partial(work.push, connection), connection.engine
+            return partial(unwatched(work.push), connection), connection.engine  # it needs no commit by the handler
         if (engine := database.in_memory_engine) is not None:
             return partial(_push_in_memory, work, engine), engine
         if self.would_wait_for_itself(database):

@@ -8,7 +8,6 @@ thread would commit what is left.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -16,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session
 
-from sqlqueue._database.connections import zope
+from sqlqueue._database.connections.session_watch import roll_back
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._model.deliveries.outcomes import Discard
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -55,15 +54,11 @@ class _Transaction:
         return self.opened is None or bool(self.opened.pushes)
 
     def roll_back(self) -> None:
-        # Async handlers may share the session of their thread, and then lose their jobs too.
+        # Other runs may share this session, and then lose their jobs too.
         if self.opened is not None and self.has_pushes:
             for notify in self.opened.if_forgotten:
                 notify()
-        with suppress(Exception):  # a broken connection commits nothing either
-            if isinstance(self.session, Session):
-                zope.roll_back(self.session)
-            else:
-                self.session.rollback()
+        roll_back(self.session)
 
     def committed(self, *event_arguments: object) -> None:
         self.is_committed = True
@@ -147,9 +142,8 @@ class RunSessions:
 
     def checked_ending(self, error: BaseException | None) -> BaseException | None:
         """
-        Close, and return `error`, or `NotTransactional` if the job would end with its enqueues uncommitted.
+        After `close`, return `error`, or `NotTransactional` if the job would end with its enqueues uncommitted.
         """
-        self.close()
         has_lost_jobs = self._has_lost_jobs
         self._has_lost_jobs = False  # the run of a chunk may call its handler again
         if not has_lost_jobs or not (error is None or issubclass(type(error), Discard)):

@@ -37,7 +37,6 @@ from sqlqueue._model.text.parsing import parse_timezone
 from sqlqueue._model.text.url_objects import URLText
 from sqlqueue._producer.enqueuer import CurrentSession, check_current_session
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue._producer.scoped_sessions import scoped_among
 from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue.errors import OptionError
 
@@ -176,7 +175,6 @@ class Queue(
         self._database = QueueDatabase(tables, session_factory)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
-        self._registry.scoped_sessions = scoped_among(current_session, session_factory)
         self.headers: Headers = self._pusher.headers
         """Adds headers to each push: see `queue.headers.fill`."""
         self._parts = QueueParts(
@@ -277,8 +275,6 @@ class Queue(
         self._registry.keyring = keyring
         if current_session is not None:
             self._pusher.enqueuer.current_session = current_session
-        sources = (self._pusher.enqueuer.current_session, self._database.sessions.factory)
-        self._registry.scoped_sessions = scoped_among(*sources)
 
     @property
     def shards(self) -> tuple[str, ...]:

@@ -40,7 +40,7 @@ class KitHost(WorkerHost):
     def __init__(self, queue: Queue, settings: Settings, parts: QueueParts, renew: Callable[[HeldJob], bool]) -> None:
         super().__init__(settings, parts, renew)
         self.worker = None  # the test's connections stay as they are
-        self.expects_deploys = False
+        self.serve_caller()
         self.open_session = self._open_session
         self.errors: dict[HeldJob, BaseException] = {}
         self.stops_at_checkpoints = False
@@ -73,11 +73,6 @@ class KitHost(WorkerHost):
         if self._has_died:  # middleware may have swallowed it
             raise WorkerDied
         return outcome
-
-    def clean_up(self, held: HeldJob, *, is_done: bool) -> None:
-        """
-        Leave the scoped sessions as they are, because they are the test's.
-        """
 
     def renew(self, held: HeldJob, /) -> bool:
         return self.store is None or super().renew(held)

@@ -15,6 +15,7 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from sqlqueue._database import database_of
+from sqlqueue._database.connections.session_watch import unwatched
 from sqlqueue._database.connections.sessions import check_async, is_sharded, sync_session
 from sqlqueue._database.dialects.sqlite import TEST_SAVEPOINTS
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
@@ -54,6 +55,7 @@ class TargetDatabase(QueueDatabase):
             return _off_the_loop(partial(self._own.read, operation, autocommit=autocommit))
         return self.write(operation) if self.joined is None else operation(self._checked(self.joined))
 
+    @unwatched
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         if self._on is None:
             return _off_the_loop(partial(self._own.write, operation, **options))

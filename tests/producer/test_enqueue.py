@@ -239,7 +239,7 @@ def test_a_handler_does_not_lend_its_session_to_a_queue_in_another_database(queu
 
 
 @pytest.mark.parametrize("ending", ["nothing", "close", "discard"])
-def test_a_plain_handler_that_does_not_commit_fails_its_attempt(queue, observer, scoped, mail, ran, ending):
+def test_a_plain_handler_that_does_not_commit_fails(queue, observer, scoped, mail, ran, ending):
     @queue.job(name="forgets", max_attempts=1)
     def forgets():
         mail.enqueue(1)
@@ -262,7 +262,7 @@ def test_a_plain_handler_that_does_not_commit_fails_its_attempt(queue, observer,
 
 
 @pytest.mark.databases("sqlite")
-@pytest.mark.parametrize(("how", "status"), [("discards", "retrying"), ("in_except", "retrying"), ("handles_an_error", "done")])
+@pytest.mark.parametrize(("how", "status"), [("discards", "failed"), ("in_except", "failed"), ("handles_an_error", "done")])
 def test_a_session_that_is_closed_during_an_exception(queue, scoped, mail, how, status):
     def discards():
         with scoped():
@@ -286,7 +286,9 @@ def test_a_session_that_is_closed_during_an_exception(queue, scoped, mail, how, 
 
 
 @pytest.mark.databases("postgresql")
-def test_an_async_handler_fails_if_the_rollback_for_another_took_its_job_along(queue, scoped, mail):
+def test_an_async_handler_fails_if_the_rollback_for_another_took_its_job_along(queue, engine, mail):
+    shared = Session(engine)
+    queue.configure(engine, current_session=lambda: shared)
     has_enqueued, has_failed = asyncio.Event(), threading.Event()
     queue.on(JobFailed)(lambda event: has_failed.set())
 
@@ -295,12 +297,12 @@ def test_an_async_handler_fails_if_the_rollback_for_another_took_its_job_along(q
         mail.enqueue(1)
         has_enqueued.set()
         await asyncio.to_thread(has_failed.wait, 60)
-        scoped.commit()
+        shared.commit()
 
     @queue.job(name="raises", max_attempts=1)
     async def raises():
         await has_enqueued.wait()
-        mail.enqueue(2)  # in the same session: that of the loop's thread
+        mail.enqueue(2)
         raise ValueError
 
     commits.enqueue_now()
@@ -322,7 +324,7 @@ def test_what_a_failed_handler_has_enqueued_is_not_committed_by_the_next_job(que
 
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("kind", ["session", "connection"])
-@pytest.mark.parametrize(("ending", "counts"), [("commit", {"done": 2}), ("rollback", {"retrying": 1}), ("close", {"retrying": 1})])
+@pytest.mark.parametrize(("ending", "counts"), [("commit", {"done": 2}), ("rollback", {"failed": 1}), ("close", {"failed": 1})])
 def test_middleware_has_to_commit_what_the_handler_leaves(queue, engine, mail, kind, ending, counts):
     current = ContextVar("session")
     queue.configure(engine, current_session=current.get)
@@ -365,9 +367,9 @@ async def test_an_async_handler_that_does_not_commit_fails_its_attempt(queue, ob
 
             await forgets.enqueue_now_async()
             [run] = await own.drain_async()
-            assert (run.status, type(run.error)) == ("retrying", NotTransactional)
+            assert (run.status, type(run.error)) == ("failed", NotTransactional)
             await session.commit()
-    assert names(observer, queue) == ["forgets"]
+    assert names(observer, queue) == []
 
 
 @pytest.mark.databases("sqlite")
@@ -381,7 +383,7 @@ def test_only_the_item_of_a_chunk_that_does_not_commit_fails(queue, scoped, mail
 
     for number in range(4):
         handle.enqueue_now(number)
-    assert queue.drain().counts == {"done": 6, "retrying": 1}
+    assert queue.drain().counts == {"done": 6, "failed": 1}
     assert sorted(ran) == [0, 1, 3]
 
 
@@ -538,7 +540,7 @@ def test_inline_runs_each_after_its_commit(tmp_path, ran, has_tables):
             assert ran == [1]
             scoped.commit()
             forgets.enqueue_now()
-    assert (ran, [run.status for run in runs]) == ([1, 2], ["done", "done", "retrying"])
+    assert (ran, [run.status for run in runs]) == ([1, 2], ["done", "done", "failed"])
 
 
 def test_a_drain_in_the_tests_transaction_keeps_both_inside_it(queue, engine, observer, mail, ran):
@@ -555,6 +557,15 @@ def test_a_drain_in_the_tests_transaction_keeps_both_inside_it(queue, engine, ob
     assert (ran, job_ids(observer, queue)) == ([1, 2], [])
 
 
+def test_enqueue_now_in_the_tests_transaction_is_no_write_of_the_handlers_session(queue, engine, mail, ran):
+    if engine.dialect.name == "sqlite":
+        use_begin_recipe(engine).dispose()
+    with Session(engine) as session:
+        queue.job(name="now")(lambda: (session.scalar(sa.select(1)), mail.enqueue_now(1))).push(session)
+        queue.drain(session).assert_all_done()
+    assert ran == [1]
+
+
 def test_a_drain_on_the_current_session_reports_a_missing_commit_and_keeps_the_tests_work(queue, engine, scoped, mail):
     make_orders(engine)
     if engine.dialect.name == "sqlite":
@@ -562,6 +573,6 @@ def test_a_drain_on_the_current_session_reports_a_missing_commit_and_keeps_the_t
     scoped.add(Order())
     queue.job(name="forgets")(lambda: mail.enqueue(1)).enqueue()
     first, *_ = queue.drain(scoped)
-    assert (first.status, type(first.error)) == ("retrying", NotTransactional)
+    assert (first.status, type(first.error)) == ("failed", NotTransactional)
     assert len(scoped.scalars(sa.select(Order)).all()) == 1
     scoped.rollback()

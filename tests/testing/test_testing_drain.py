@@ -197,8 +197,8 @@ def test_a_session_is_flushed_before_and_forgets_what_it_has_loaded(queue: Queue
     make_orders(savepoints)
 
     @queue.job(name="stamp")
-    def stamp(number: int) -> None:
-        session.connection().execute(ORDERS.update().where(ORDERS.c.id == number).values(note="stamped"))
+    def stamp(connection: sa.Connection, number: int) -> None:
+        connection.execute(ORDERS.update().where(ORDERS.c.id == number).values(note="stamped"))
 
     with Session(savepoints) as session:
         order = Order(id=1)

@@ -5,18 +5,35 @@ Notices which connections the application's sessions use, with one shared listen
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from contextvars import ContextVar
-from typing import Protocol
+from functools import wraps
+from typing import Any, ParamSpec, Protocol, TypeAlias, TypeVar
+from weakref import ref
 
 import sqlalchemy as sa
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, SessionTransaction
 
 from . import zope
 
-__all__ = ["WRITE", "has_unsent_changes", "session_watcher"]
+__all__ = [
+    "WRITE",
+    "has_unsent_changes",
+    "note_outer",
+    "open_outer_sessions",
+    "outer_transactions",
+    "roll_back",
+    "session_watcher",
+    "unwatched",
+]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Outer: TypeAlias = tuple[ref[SessionTransaction], ref[sa.Connection]]
 
 WRITE = re.compile(
-    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CALL"
+    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|REFRESH|CALL"
     r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
     re.IGNORECASE | re.DOTALL,
 )
@@ -29,10 +46,54 @@ class SessionWatcher(Protocol):
     """
 
     def add(self, owner: Session | sa.Connection, connection: sa.Connection | None = None, /) -> None: ...
+    def note_statement(self, connection: sa.Connection, cursor: Any, statement: str, /) -> None: ...
     def note_push(self, name: str, /) -> None: ...
 
 
 session_watcher: ContextVar[SessionWatcher | None] = ContextVar("sqlqueue_session_watcher", default=None)
+outer_transactions: ContextVar[tuple[Outer, ...]] = ContextVar("sqlqueue_outer_transactions", default=())
+"""The transactions that sessions have begun here outside of a run, or that a run could not end."""
+
+
+def unwatched(function: Callable[P, T]) -> Callable[P, T]:
+    """
+    Decorate a function whose transactions and statements are the queue's, although it is called during a run.
+    """
+
+    @wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        token = session_watcher.set(None)
+        try:
+            return function(*args, **kwargs)
+        finally:
+            session_watcher.reset(token)
+
+    return call
+
+
+def note_outer(session: Session, connection: sa.Connection) -> None:
+    if (root := session.get_transaction()) is not None:
+        still_open = [outer for outer in outer_transactions.get() if (other := outer[0]()) and other.is_active]
+        outer_transactions.set((*still_open, (ref(root), ref(connection))))
+
+
+def open_outer_sessions(*, without: Collection[Outer] = ()) -> list[tuple[Session, sa.Connection]]:
+    """
+    The sessions of `outer_transactions` that are still in them, each with its connection.
+    """
+    outer = [(begun(), used()) for begun, used in outer_transactions.get() if (begun, used) not in without]
+    return [(root.session, used) for root, used in outer if root and used and root.session.get_transaction() is root]
+
+
+def roll_back(owner: Session | sa.Connection) -> None:
+    """
+    Roll back what the application has left open. It never raises.
+    """
+    with suppress(Exception):  # a broken connection commits nothing either
+        if isinstance(owner, Session):
+            zope.roll_back(owner)
+        else:
+            owner.rollback()
 
 
 def has_unsent_changes(session: Session) -> bool:
@@ -43,8 +104,10 @@ def has_unsent_changes(session: Session) -> bool:
 
 
 @sa.event.listens_for(Session, "after_begin")
-def _after_begin(session: Session, transaction: object, connection: sa.Connection) -> None:
+def _after_begin(session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
     if zope.is_loaded():
         zope.remember(session, connection)
     if (watcher := session_watcher.get()) is not None:
         watcher.add(session, connection)
+    elif transaction.parent is None:
+        note_outer(session, connection)

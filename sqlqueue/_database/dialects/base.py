@@ -43,6 +43,7 @@ __all__ = [
     "driver_connection",
     "find_lanes_by_recursion",
     "in_groups",
+    "may_have_changed_rows",
     "not_among",
     "schema_of",
     "table_name",
@@ -740,6 +741,14 @@ def commits_each_statement(connection: sa.Connection) -> bool:
     """
     is_open = getattr(connection.connection.driver_connection, "in_transaction", None)  # SQLite's drivers
     return is_open is False or _in_autocommit(connection.connection.dbapi_connection)
+
+
+def may_have_changed_rows(connection: sa.Connection, cursor: Any) -> bool:
+    """
+    False if the write that a cursor has just sent has found no row. Works with any database.
+    """
+    is_counted_later = connection.dialect.name == "sqlite" and cursor.description is not None  # as RETURNING is fetched
+    return is_counted_later or cursor.rowcount != 0
 
 
 def _in_autocommit(driver: Any) -> bool:

@@ -1,9 +1,11 @@
 """
-Makes an `async_scoped_session` return the job's session to the code that its handler calls.
+Gives async jobs their own sessions in the application's scoped sessions.
 
-Applications often scope sessions by request. Outside a request, their `scopefunc` raises or gives all jobs the same
-scope, so one job would write in the transaction of another. The public `registry.set` calls that function too. So it is
-wrapped: inside a job the scope includes the job, and elsewhere it is unchanged.
+All async handlers run in one thread. In a thread-local `scoped_session`, one would commit the writes of another.
+
+Applications also scope sessions by request. Outside a request, their `scopefunc` raises or gives all jobs the same
+scope. The public `registry.set` calls that function too. So it is wrapped: inside a transactional job the scope
+includes the job, and elsewhere it is unchanged.
 """
 
 from __future__ import annotations
@@ -11,14 +13,43 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import cache
 from typing import TYPE_CHECKING, Any
+
+from sqlalchemy.util import ScopedRegistry
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
 
-__all__ = ["registered"]
+__all__ = ["registered", "separate_scopes"]
 
 _job: ContextVar[object] = ContextVar("sqlqueue_session_scope", default=None)
+_registries: ContextVar[dict[object, object] | None] = ContextVar("sqlqueue_session_registries", default=None)
+
+
+def separate_scopes() -> None:
+    """
+    Let every scoped session start empty for the calling task, and for the tasks and threads that inherit its context.
+    """
+    _patch_registries()
+    _registries.set({})
+
+
+@cache
+def _patch_registries() -> None:
+    """
+    Patch the attribute in which a registry keeps its sessions, a dict or a `threading.local`.
+    """
+    slot = vars(ScopedRegistry)["registry"]
+
+    def sessions_of(registry: ScopedRegistry[Any]) -> object:
+        shared = slot.__get__(registry)
+        own = _registries.get()
+        if own is None:
+            return shared
+        return own[registry] if registry in own else own.setdefault(registry, type(shared)())
+
+    ScopedRegistry.registry = property(sessions_of, slot.__set__)
 
 
 class _JobScope:

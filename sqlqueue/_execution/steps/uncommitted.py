@@ -8,13 +8,14 @@ from collections.abc import Sequence
 
 from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._execution.run_writes import halt_if_stopping
+from sqlqueue._execution.transactions.own_transactions import OpenWrite, Owner
 from sqlqueue._features.steps.records import Step
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import StepFunction
 
 from .drift import warn
 from .history import StepHistory
-from .own_sessions import OpenWrite, Owner, OwnSessions
+from .own_sessions import OwnSessions
 
 __all__ = ["UncommittedSteps"]
 
@@ -90,7 +91,7 @@ class UncommittedSteps:
 
     def _forget(self, step: Step) -> None:
         for write in self._steps.pop(step):
-            write.close(is_async=self._run.is_async)
+            write.stop_following()
 
 
 class _Watch:

@@ -38,9 +38,10 @@ class BlockingCaller(Protocol):
 
 class StepSource(Protocol):
     """
-    Creates the `StepRunner` of a run on demand, because most runs have no steps.
+    Supports the steps and checkpoints of a run. It creates the `StepRunner` on demand, because most runs need none.
     """
 
+    def has_uncommitted_writes(self) -> bool: ...
     def step_runner(self) -> StepRunner: ...
 
 

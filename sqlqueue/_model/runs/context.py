@@ -19,7 +19,7 @@ from sqlqueue._model.arguments.serialization import Serializer, read_value, writ
 from sqlqueue._model.deliveries.backoff import Backoff
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.session_types import AsyncTransaction, Transaction
-from sqlqueue.errors import ArgumentError, OptionError
+from sqlqueue.errors import ArgumentError, NotTransactional, OptionError
 
 from .halting import fail_job
 from .handler_run import HandlerRun
@@ -47,6 +47,10 @@ A = TypeVar("A", bound=AsyncTransaction)
 
 NOTE_LENGTH = 200
 MAX_CURSOR_BYTES = 16 * 1024
+EARLY_CHECKPOINT = (
+    "context.checkpoint() was called before the handler's writes were committed, so a deploy would lose them: "
+    "commit first, or let the handler take a Session as its first parameter"
+)
 MISUSE = (TypeError, OptionError, RuntimeError)
 
 
@@ -350,7 +354,7 @@ class JobContext(_StepMethods):
         Store how far the job has come, so that its next run can resume from `context.cursor`.
 
         In a transactional handler this commits the writes so far together with the cursor, and begins a new
-        transaction.
+        transaction. Commit any other session first: a checkpoint after an uncommitted write fails the job.
 
         It does not return if the worker is stopping: the job goes back to the queue without using an attempt. A job
         that was cancelled or has lost its lease ends here too. In an async handler await `checkpoint_async`.
@@ -371,12 +375,14 @@ class JobContext(_StepMethods):
         """
         if self._job is not None and self._job.is_async and _is_on_event_loop():
             raise RuntimeError("context.checkpoint() would block the event loop: await context.checkpoint_async()")
+        self._refuse_uncommitted_writes()
         self._save(_encode_cursor(cursor))
 
     async def checkpoint_async(self, cursor: Any) -> None:
         """
         `checkpoint` for async handlers.
         """
+        self._refuse_uncommitted_writes()  # here, because only the calling task's sessions count
         run = self._job
         save = partial(self._save, _encode_cursor(cursor))
         if run is None or not run.is_async:
@@ -385,6 +391,13 @@ class JobContext(_StepMethods):
             await run.transaction.blocking_calls.run(save)
         else:
             await run.in_thread(save)
+
+    def _refuse_uncommitted_writes(self) -> None:
+        run = self._job
+        if run is None or run.halted_by is not None or run.step_source is None:
+            return
+        if run.step_source.has_uncommitted_writes():
+            fail_job(run, NotTransactional(EARLY_CHECKPOINT))
 
     def _save(self, cursor: str) -> None:
         if (run := self._job) is not None:

@@ -70,6 +70,8 @@ class Host(Protocol):
     """A job with an unknown name gets free retries, because a worker with newer code may take it."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let every job pass, as in `queue.inline()`."""
+    serves_caller: bool = False
+    """It runs jobs in the application's thread, so it leaves the transactions that were open there to their owner."""
     test_connection: Any = None
     """The connection given to `queue.drain(connection)`. Its transaction belongs to the test."""
     open_session: Callable[[Any, Any], Any] | None = None
@@ -142,8 +144,6 @@ class HandlerRun:
     """The last checkpoint, as JSON."""
     resumed_at: tuple[str | None, int] | None = None
     """The cursor and the attempt before this run's first checkpoint."""
-    has_early_checkpoint: bool = False
-    """A checkpoint has come before the commit of the handler's own session."""
     halted_by: Exception | None = None
     """Why a checkpoint or a step has ended the run."""
     is_halt_final: bool = False
@@ -163,6 +163,8 @@ class HandlerRun:
     """Set until the run has ended."""
     transaction: RunTransaction | None = None
     """Set while a handler or a step that takes a session runs."""
+    supplied_connection: object = None
+    """The connection of the latest such session."""
     sessions: EnqueueSessions | None = None
     """Set once the run needs them."""
 

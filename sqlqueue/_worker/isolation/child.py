@@ -15,11 +15,10 @@ from sqlqueue._execution.async_handlers.event_loop import HandlerLoop
 from sqlqueue._execution.async_handlers.loop_pools import use_separate_pools
 from sqlqueue._execution.runner import Application, run_delivery, run_delivery_async
 from sqlqueue._execution.time_limits.timeouts import Timeouts
-from sqlqueue._model.deliveries.outcomes import DONE, Outcome, Status
+from sqlqueue._model.deliveries.outcomes import DONE, Outcome
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import words_of
-from sqlqueue._producer.scoped_sessions import roll_back_scoped_sessions
 from sqlqueue._queue import parts_of
 from sqlqueue._worker.process.channel import Channel
 from sqlqueue._worker.process.memory import memory_in_use
@@ -70,9 +69,7 @@ def serve(
 
 def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
     if run.delivery.name not in app.registry.async_names:
-        outcome = run_delivery(app, run, timeouts=timeouts, loop=loop)
-        roll_back_scoped_sessions(app.registry.scoped_sessions, run.held, is_done=outcome.status is Status.DONE)
-        return outcome
+        return run_delivery(app, run, timeouts=timeouts, loop=loop)
     outcomes: list[Outcome] = []
     calls = loop.blocking_calls
     await_on(

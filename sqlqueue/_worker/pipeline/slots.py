@@ -10,11 +10,11 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from typing import TypeAlias
 
+from sqlqueue._database.connections.session_watch import open_outer_sessions, outer_transactions, roll_back
 from sqlqueue._execution.chunks import into_chunks, run_chunk
-from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome, Status
+from sqlqueue._model.deliveries.outcomes import RETURNED, Outcome
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -159,6 +159,7 @@ class Slots:
         jobs, start_by = waiting
         host = self._host
         held = jobs[0]
+        open_before = outer_transactions.get()
         now = self._clock()
         is_overdue = now > start_by
         needs_mark = held.delivery.name in self._registry.marked_at_start and host.store is not None
@@ -174,31 +175,17 @@ class Slots:
             may_detach = not wait and held.delivery.name in self._registry.async_names
             if not (may_detach and host.start_async(run, start_by, self._end)):
                 self._end(held, host.call(run))  # in a variable, its error would form a cycle with this frame
-                if self._registry.scoped_sessions:  # only now, as a listener of `JobAttempted` may commit
-                    host.clean_up(held, is_done=held.outcome is not None and held.outcome.status is Status.DONE)
+        if outer_transactions.get() is not open_before and not host.serves_caller:
+            for session, _ in open_outer_sessions(without=open_before):  # or the next job reads a listener's snapshot
+                roll_back(session)
         self._busy.pop()
         if len(self._busy) <= self._wake_at:
             self._wake_at = -1
             self._claim_wakeup.set()
 
     def _run_chunk(self, jobs: list[HeldJob]) -> None:
-        """
-        Run a chunk, and roll back scoped sessions after each handler call. After the last, event listeners go first.
-        """
-        clean_up: Callable[[], None] | None = None
-
-        def call(run: HandlerRun) -> Outcome:
-            nonlocal clean_up
-            if clean_up is not None:
-                clean_up()
-            outcome = self._host.call(run)
-            clean_up = partial(self._host.clean_up, run.held, is_done=outcome.status is Status.DONE)
-            return outcome
-
-        for member, outcome in zip(jobs, run_chunk(self._registry, jobs, self._host, call), strict=True):
+        for member, outcome in zip(jobs, run_chunk(self._registry, jobs, self._host, self._host.call), strict=True):
             self._end(member, outcome)
-        if clean_up is not None:
-            clean_up()
 
     def _return(self, jobs: list[HeldJob]) -> None:
         for held in jobs:

@@ -151,18 +151,9 @@ def test_a_step_may_write_in_the_transaction_of_a_test(queue, engine, written):
 
 
 @pytest.mark.any_database
-def test_a_job_without_a_context_pays_one_call_for_a_transaction(shop, written):
+def test_the_application_pays_one_call_for_a_transaction_outside_of_jobs(shop, written):
     other = sa.create_engine("sqlite://")
     calls = []
-
-    @shop.job(name="plain")
-    def plain() -> None:
-        with other.connect() as db:
-            sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_globals["__name__"]))
-            try:
-                db.begin()
-            finally:
-                sys.setprofile(None)
 
     def flow(context):
         with other.begin() as db:
@@ -170,8 +161,13 @@ def test_a_job_without_a_context_pays_one_call_for_a_transaction(shop, written):
 
     start(shop, flow)
     start(shop, flow, name="again")
-    plain.enqueue_now()
     shop.drain().assert_all_done()
+    with other.connect() as db:
+        sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_globals["__name__"]))
+        try:
+            db.begin()
+        finally:
+            sys.setprofile(None)
     other.dispose()
     assert len([module for module in calls if module.startswith("sqlqueue.")]) == 1
 
