@@ -39,7 +39,7 @@ from sqlqueue.errors import JobTimeout, StaleDelivery
 
 from .steps.history import StepFailed
 
-__all__ = ["Origin", "Raised", "deciding_error", "ending_after_loss", "error_of_cut_off", "judge"]
+__all__ = ["Origin", "Raised", "deciding_error", "ending_after_loss", "ending_after_stop", "error_of_cut_off", "judge"]
 
 ALWAYS_RETRIED = (Retry, Release, InvalidDelay, StaleDelivery)
 
@@ -56,7 +56,7 @@ class Origin(Enum):
     FINAL_HALT = auto()
     """A checkpoint or a step has ended the run with an error that another attempt cannot cure."""
     LOST_LEASE = auto()
-    """A job that must not be repeated was told that its lease is lost."""
+    """A job that must not be repeated was told that its lease is lost, or has stopped early for a shutdown."""
 
 
 class Raised(NamedTuple):
@@ -110,6 +110,17 @@ def ending_after_loss(
     if error is None or issubclass(type(error), Discard):  # middleware may have swallowed our Release
         return Release(), Origin.SURROUNDINGS
     return error, origin
+
+
+def ending_after_stop(options: HandlerOptions, *, has_begun: bool) -> tuple[BaseException, Origin]:
+    """
+    The error to assume if a job has ended without one after it was told that its worker is stopping.
+    """
+    if has_begun and options.on_worker_lost == "fail":
+        return Fail(
+            "its handler has returned after it saw context.stopping, and must not be repeated"
+        ), Origin.LOST_LEASE
+    return Release(), Origin.SURROUNDINGS
 
 
 def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcome:

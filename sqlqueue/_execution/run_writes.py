@@ -21,8 +21,8 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import chain
 
 __all__ = [
-    "RETURNED_WHILE_STOPPING",
     "halt_as_stale",
+    "halt_as_stopped_early",
     "halt_if_stopping",
     "raise_if_halted",
     "update_own_row",
@@ -31,14 +31,17 @@ __all__ = [
 
 T = TypeVar("T")
 
-RETURNED_WHILE_STOPPING = (
-    "has seen context.stopping, and then its handler or a step has returned, so that work counts as done: "
-    "if it has stopped early, raise Release instead"
-)
-
 
 def halt_as_stale(run: HandlerRun) -> NoReturn:
     run.held.mark_lost("another worker holds it, or it is gone")
+    halt(run, Release())
+
+
+def halt_as_stopped_early(run: HandlerRun) -> NoReturn:
+    """
+    Halt a handler or a step that returns after `context.lost` or `context.stopping`. It may have skipped any work.
+    """
+    run.has_stopped_early = True
     halt(run, Release())
 
 

@@ -92,7 +92,8 @@ class TestingMethods(HasParts):
             limit: how many deliveries at most.
             lease: how long each job is claimed, in seconds or as a timedelta. 60 s if not given.
             stopping: run each job as if its worker were shutting down. Every checkpoint and every step returns the job
-                to the queue, and the next delivery resumes it.
+                to the queue, and the next delivery resumes it. A job that stops for `context.stopping` without a new
+                checkpoint does so once, and then runs to its end.
 
         Raises:
             RuntimeError: after 10,000 deliveries there still was a due job, and no limit was given.

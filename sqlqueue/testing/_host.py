@@ -44,6 +44,7 @@ class KitHost(WorkerHost):
         self.open_session = self._open_session
         self.errors: dict[HeldJob, BaseException] = {}
         self.stops_at_checkpoints = False
+        self._stopped_by_themselves: set[int] = set()
         self._queue = queue
         self._has_died = False
         self._lifespan = Lifespan(parts.registry.lifespan)
@@ -64,12 +65,15 @@ class KitHost(WorkerHost):
             self.errors.update(dict.fromkeys(run.members or [run.held], error))
 
         app = parts_of(self._queue)
-        self.is_stopping = self.stops_at_checkpoints
+        # A job that stops for `context.stopping` alone would do so for ever.
+        self.is_stopping = self.stops_at_checkpoints and run.delivery.id not in self._stopped_by_themselves
         options: dict[str, Any] = {"caught": caught, "timeouts": self._timeouts, "in_session": self._run_in_session}
         if run.delivery.name in self._registry.async_names:
             outcome = self._wait_for(partial(run_delivery_async, app, run, **options))
         else:
             outcome = run_delivery(app, run, loop=self._loop, **options)
+        if run.saw_stopping and not run.has_advanced:
+            self._stopped_by_themselves.update(held.delivery.id for held in run.members or [run.held])
         if self._has_died:  # middleware may have swallowed it
             raise WorkerDied
         return outcome

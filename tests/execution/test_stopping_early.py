@@ -1,5 +1,5 @@
 """
-Work that a job skips because of `context.lost` never counts as done. Work that it skips because of `context.stopping` gets a warning.
+Work that a job skips because of `context.lost` or `context.stopping` never counts as done.
 """
 
 import asyncio
@@ -14,8 +14,6 @@ from tests.support.internals import run_of
 from tests.support.steps import start, start_async, statuses
 
 pytestmark = pytest.mark.any_database
-
-STOPPING = "has seen context.stopping, and then its handler or a step has returned"
 
 
 @pytest.fixture
@@ -235,35 +233,111 @@ def test_a_chunk_that_runs_at_most_once_fails_without_being_split(shop, outage):
     assert paid == [0]
 
 
-@pytest.mark.parametrize("in_step", [False, True])
-def test_a_return_after_stopping_is_done_and_warned_of_once_for_each_name(shop, caplog, in_step):
+def in_a_pool(context, send):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(send, context).result()
+
+
+PLACES = {
+    "handler": lambda context, send: send(context),
+    "pool": in_a_pool,
+    "step": lambda context, send: context.step("send", send),
+    "pool of a step": lambda context, send: context.step("send", lambda: in_a_pool(context, send)),
+    "before a step": lambda context, send: (send(context), context.step("count", lambda: 0)),
+}
+
+
+def newsletter(sent):
     def send(context: JobContext):
-        if context.stopping:
-            return
+        for letter in range(3):
+            if letter not in sent:
+                sent.append(letter)
+                if context.stopping:
+                    return
 
-    def handler(context: JobContext):
-        if in_step:
-            context.step("send", send)
-        else:
-            send(context)
-
-    for name in ("first", "second"):
-        job = shop.job(name=name)(handler)
-        job.enqueue_now()
-        job.enqueue_now()
-    assert statuses(shop.drain(stopping=True)).count("done") == 4
-    assert sorted(record.job_name for record in caplog.records if STOPPING in record.message) == ["first", "second"]
+    return send
 
 
-def test_a_release_after_stopping_and_a_return_without_it_get_no_warning(shop, caplog):
+@pytest.mark.parametrize("place", PLACES.values(), ids=PLACES)
+def test_a_job_that_returns_after_stopping_runs_again_without_using_an_attempt(shop, place):
+    """W11"""
+    sent = []
+    id = start(shop, lambda context: place(context, newsletter(sent)), max_attempts=1)
+    assert statuses(shop.drain(stopping=True, limit=1)) == ["released"]
+    assert (sent, list(shop.lookup(id).steps)) == ([0], [])
+    assert (statuses(shop.drain()), sent) == (["done"], [0, 1, 2])
+
+
+@pytest.mark.parametrize("place", [place for name, place in PLACES.items() if name != "before a step"])
+def test_it_fails_if_it_runs_at_most_once(shop, place):
+    sent = []
+    id = start(shop, lambda context: place(context, newsletter(sent)), on_worker_lost="fail")
+    assert (statuses(shop.drain(stopping=True)), sent) == (["failed"], [0])
+    assert shop.failed.get(id).reason == "worker_lost"
+
+
+def test_a_job_that_sees_stopping_after_its_last_item_costs_one_empty_run(shop):
+    sent = [0, 1]
+    start(shop, newsletter(sent))
+    assert (statuses(shop.drain(stopping=True)), sent) == (["released", "done"], [0, 1, 2])
+
+
+def test_a_job_may_store_a_checkpoint_because_it_is_stopping(shop):
+    sent = []
+
     def body(context):
-        if context.stopping:
-            raise Release
+        for letter in range(context.cursor or 0, 3):
+            sent.append(letter)
+            if context.stopping:
+                context.checkpoint(letter + 1)
 
     start(shop, body)
-    assert statuses(shop.drain(stopping=True, limit=1)) == ["released"]
-    assert statuses(shop.drain()) == ["done"]
-    assert STOPPING not in caplog.text
+    assert (statuses(shop.drain(stopping=True)), sent) == (["released"] * 3 + ["done"], [0, 1, 2])
+
+
+def test_a_job_that_has_pushed_its_continuation_ends_with_discard(shop):
+    def body(context):
+        if context.stopping:
+            raise Discard
+
+    start(shop, body)
+    assert statuses(shop.drain(stopping=True)) == ["discarded"]
+
+
+def test_a_transactional_handler_that_returns_after_stopping_is_rolled_back(shop):
+    mail = shop.job(name="mail")(lambda: None)
+
+    @shop.job(name="send")
+    def send(context: JobContext, session: Session):
+        mail.push(session)
+        return context.stopping
+
+    send.enqueue_now()
+    assert [(run.name, run.status) for run in shop.drain(stopping=True)] == [("send", "released"), ("send", "done"), ("mail", "done")]
+
+
+@pytest.mark.parametrize(("when", "runs"), [("instead", ["released", "done"]), ("around", ["released", "done"]), ("after", ["done"])])
+def test_middleware_completes_no_job_that_has_stopped(shop, when, runs):
+    sent = []
+
+    def instead(context, call_next):
+        return None if context.stopping else call_next()
+
+    def around(context, call_next):
+        with suppress(Exception):
+            call_next()
+
+    def after(context, call_next):
+        call_next()
+        return context.stopping
+
+    def body(context):
+        if when == "around" and context.stopping:
+            raise Release
+        sent.append(1)
+
+    start(shop, body, middleware=[locals()[when]])
+    assert (statuses(shop.drain(stopping=True)), sent) == (runs, [1])
 
 
 def test_a_handler_cannot_take_the_release_of_a_stopping_step_for_a_failure(shop):

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlqueue._database.connections import zope
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._execution.async_handlers.greenlets import await_only, can_await, greenlet_spawn
-from sqlqueue._execution.run_writes import RETURNED_WHILE_STOPPING, halt_as_stale
+from sqlqueue._execution.run_writes import halt_as_stale, halt_as_stopped_early
 from sqlqueue._execution.transactions.handler_sessions import HandlerSession
 from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
@@ -230,10 +230,10 @@ class StepCalls:
 
     def _halt_if_stopped(self, function: StepFunction) -> None:
         """
-        Halt before recording a step that may have ended early because of `context.lost`. Other steps are recorded.
+        Halt before recording a step that may have ended early for `lost` or `stopping`. Other steps are recorded.
         """
-        if function.saw_lost or self._run.saw_lost_outside_steps:
-            halt(self._run, Release())
+        if function.was_told_to_stop or self._run.told_outside_steps:
+            halt_as_stopped_early(self._run)
 
     def _finished(self, step: Step, function: StepFunction, inputs: Inputs, value: object) -> Step:
         self._halt_if_stopped(function)
@@ -242,8 +242,6 @@ class StepCalls:
         except TypeError:
             problem = f"the step {step.name!r} returned a {type(value).__name__} that is never run"
             fail_job(self._run, TypeError(f"{problem}: return a list, or use step_async() for an async function"))
-        if self._run.saw_stopping:
-            self._registry.warnings.warn_once(self._run.delivery, RETURNED_WHILE_STOPPING)
         sessions = self._run.sessions
         if sessions is not None and sessions.has_uncommitted_jobs:  # no later run would enqueue them again
             problem = f"the step {step.name!r} has left an enqueue() uncommitted"

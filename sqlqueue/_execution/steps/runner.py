@@ -230,7 +230,7 @@ class RunSteps:
                 await self._run.in_thread(self._history.load)
 
     def _check_new_work(self, name: str) -> None:
-        if self._run.held.lost or self._run.saw_lost:
+        if self._run.held.lost or self._run.saw_lost or self._run.saw_stopping:
             halt(self._run, Release())
         if len(self._reached) > MAX_STEPS:
             self._history.fail(name, f"exceeds the limit: a job can have {MAX_STEPS:,} steps")

@@ -331,12 +331,14 @@ class JobContext(_StepMethods):
         """
         True once the worker is shutting down. The next `checkpoint` then returns the job to the queue.
 
-        To stop at once, raise `Release`. A handler that returns has completed its job.
+        Once any code has seen it be true, a return does not complete the job, as with `lost`. The job runs again, or
+        fails if it runs at most once. `Discard` still ends it.
         """
         if self._job is None:
             return self._stopping
         is_stopping = self._job.host.is_stopping
         if is_stopping:
+            self._job.note_told_to_stop()
             self._job.saw_stopping = True
         return is_stopping
 

@@ -133,10 +133,12 @@ class HandlerRun:
     """The class of the last error after which a step is tried again. Middleware sees only a release."""
     saw_lost: bool = False
     """Its code was told that the lease is lost, and may have skipped work. A later renewal does not undo that."""
-    saw_lost_outside_steps: bool = False
-    """That code was not part of a running step, so it may have stopped any of them."""
     saw_stopping: bool = False
-    """Its code was told that the worker is stopping."""
+    """Its code was told that the worker is stopping, and may have skipped work."""
+    told_outside_steps: bool = False
+    """The code that was told either was not part of a running step, so it may have stopped any of them."""
+    has_stopped_early: bool = False
+    """Its handler or a step has returned after that."""
     fault: Fault | None = None
     """Whose fault it was that the handler's transaction was rolled back, or that the run got no connection."""
 
@@ -194,15 +196,18 @@ class HandlerRun:
         """
         return self.timed_out or self.held.lost or self.held.outcome is not None
 
-    def note_lost_seen(self) -> None:
+    def note_told_to_stop(self) -> None:
         """
-        Record that the handler, or its current step, has seen that the lease is lost.
+        Record whether it is the current step that has seen `lost` or `stopping`.
         """
         step = current_step.get()
         if step is not None and step.run is self and step.is_running:
-            step.saw_lost = True
+            step.was_told_to_stop = True
         else:  # such as a thread pool, which does not inherit the current step
-            self.saw_lost_outside_steps = True
+            self.told_outside_steps = True
+
+    def note_lost_seen(self) -> None:
+        self.note_told_to_stop()
         self.saw_lost = True
 
     def complete_arguments(self) -> dict[str, Any]:

@@ -249,8 +249,8 @@ class StepFunction:
         self.run = run
         self.policy = policy
         self.is_running = False
-        self.saw_lost = False
-        """Its code was told that the job's lease is lost."""
+        self.was_told_to_stop = False
+        """Its code has seen `context.lost` or `context.stopping` be true."""
 
     def __call__(self, *session: object) -> Any:
         return self._function(*session, *self.args, **self.kwargs)

@@ -86,7 +86,6 @@ def test_a_shutdown_does_not_wait_for_the_remaining_calls_of_a_chunk(queue, obse
     def job(context: JobContext, numbers: list[int]) -> None:
         calls.append(numbers)
         worker.services.stop("asked to")
-        assert context.stopping
 
     push_all(queue, [job.options(headers={"tenant": str(number)}).bind(number) for number in range(3)])
     worker = SteppedWorker(queue, concurrency=1)
