@@ -15,7 +15,9 @@ from sqlqueue._driver.claim import ClaimedRow
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.text.failure import Failure, Reason
 
-__all__ = ["Quarantine", "quarantine_of", "worker_lost"]
+__all__ = ["NOT_AGAIN", "Quarantine", "quarantine_of", "worker_lost"]
+
+NOT_AGAIN = "and this job is configured not to run again after that"
 
 
 class Quarantine(IntEnum):
@@ -45,6 +47,6 @@ def worker_lost(row: ClaimedRow) -> Failure:
     The failure of an abandoned job that has no attempt left, or must not run again.
     """
     is_last = row.attempts >= row.max_attempts
-    why = f" of {row.max_attempts}" if is_last else ", and this job is configured not to run again after that"
+    why = f" of {row.max_attempts}" if is_last else f", {NOT_AGAIN}"
     message = f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}"
     return Failure.from_text(message, Reason.WORKER_LOST)

@@ -20,7 +20,7 @@ from sqlqueue._model.deliveries.own_headers import STEPS, take_own_headers
 from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue.errors import ArgumentError
 
-from .crash_recovery import Quarantine, worker_lost
+from .crash_recovery import NOT_AGAIN, Quarantine, worker_lost
 from .lanes import Lane
 
 __all__ = ["checked_headers", "judge"]
@@ -93,6 +93,9 @@ def judge(
     if not is_ordinary:
         take_own_headers(delivery)
         _add_details(delivery, row, now)
+        # A worker without its code has parked or retried it since.
+        if name in never_rerun and (is_abandoned or delivery.findings.was_abandoned):
+            return Failure.from_text(f"a worker died or lost its lease, {NOT_AGAIN}", Reason.WORKER_LOST)
     return delivery
 
 

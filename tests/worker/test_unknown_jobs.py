@@ -7,6 +7,7 @@ import pytest
 from sqlqueue import Queue, UnknownJob, Worker
 from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock
+from tests.support.rows import put
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push, work_off
 
@@ -74,6 +75,32 @@ def test_a_worker_that_does_not_stay_uses_the_attempt(queue, new, work):
     (id,) = push(new, "report")
     work(queue)
     assert queue.failed.get(id).error_class == "sqlqueue.errors.UnknownJob"
+
+
+@pytest.mark.parametrize("work", [lambda queue: work_for(queue, 2), Queue.drain], ids=["stays", "short"])
+@pytest.mark.parametrize(("on_worker_lost", "status"), [("fail", "failed"), ("retry", "done")])
+def test_a_worker_without_the_code_does_not_hide_that_a_job_has_lost_its_worker(queue, new, work, on_worker_lost, status):
+    """C4"""
+    ran = []
+    new.job(name="pay", on_worker_lost=on_worker_lost)(lambda: ran.append(1))
+    (id,) = push(new, "pay")
+    new.claim(lease=1)
+    Clock(queue).advance(120)
+    work(queue)
+    assert queue.get(id).state == "waiting"
+    Clock(queue).advance(120)
+    assert (work_off(new).counts, len(ran)) == ({status: 1}, status == "done")
+    if status == "failed":
+        assert new.failed.get(id).reason == "worker_lost"
+        new.failed.retry(id=id)
+        assert work_off(new).counts == {"done": 1}
+
+
+def test_nor_does_one_that_has_parked_the_job(queue, new, observer):
+    new.job(name="pay", on_worker_lost="fail")(lambda: None)
+    (id,) = put(observer, queue, name="pay", payload="{}", attempts=1, reserved_token="abandoned")
+    assert work_off(new).counts == {"failed": 1}
+    assert new.failed.get(id).reason == "worker_lost"
 
 
 def test_a_handler_that_raises_that_error_itself_uses_its_attempt(queue):

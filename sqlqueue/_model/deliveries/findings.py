@@ -54,6 +54,8 @@ class Findings(NamedTuple):
     """Its handler has been called. Only noted for members of batches, which `stop_on_failure` then does not skip."""
     key_misses: int = 0
     """How often a worker has lacked its encryption key."""
+    was_abandoned: bool = False
+    """It has lost a worker, and the next one lacked its code, so could not tell whether it may run again."""
 
     def to_text(self) -> str:
         return json.dumps({name: int(value) for name, value in self._asdict().items() if value}, separators=(",", ":"))
