@@ -105,8 +105,7 @@ class Queue(
             those of `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's
             database.
         current_session: returns the session that `enqueue` pushes in: a function, a scoped_session, or the `get` of a
-            context variable. After each run of a plain handler, a worker rolls back what a scoped_session has left
-            open.
+            context variable.
         middleware: runs around every handler, outside of the job's own middleware. See `sqlqueue.middleware`.
         queue_middleware: additional middleware for the jobs of particular queues, as in `{"mail": […]}`.
         lifespan: returns an async context manager for resources that a worker's async handlers share, such as an HTTP

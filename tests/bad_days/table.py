@@ -33,6 +33,8 @@ class Pattern:
 
 EXACTLY_ONCE, ALL_OR_NOTHING, AT_LEAST_ONCE, AT_MOST_ONCE = Promise
 LOST = "guides/handlers.md#stop-when-the-job-is-cancelled-or-lost"
+STOPPING = "guides/handlers.md#stop-early-at-a-deploy"
+OWN_SESSION = "guides/handlers.md#use-a-session-of-your-own"
 CURRENT_SESSION = "guides/pushing.md#push-without-passing-a-session"
 ONE_RUN = "guides/retries.md#run-a-job-at-most-once"
 STEPS = "guides/steps.md#split-a-job-into-steps"
@@ -40,7 +42,8 @@ SAGA = "guides/steps.md#retry-a-step-and-compensate-if-it-fails"
 
 PATTERNS = [
     Pattern("own_session", "handlers", "tutorial.md#write-a-job", ALL_OR_NOTHING),
-    Pattern("cleaned_up", "handlers", "guides/handlers.md#clean-up-after-each-run", ALL_OR_NOTHING),
+    Pattern("own_scoped_session", "handlers", OWN_SESSION, ALL_OR_NOTHING),
+    Pattern("own_scoped_session_async", "handlers", OWN_SESSION, ALL_OR_NOTHING),
     Pattern("timeout", "scoped", "guides/handlers.md#set-a-timeout", ALL_OR_NOTHING),
     Pattern("shared_client", "asynchronous", "guides/handlers.md#share-a-client-between-jobs", AT_LEAST_ONCE),
     Pattern("lost", "handlers", LOST, AT_LEAST_ONCE),
@@ -48,7 +51,8 @@ PATTERNS = [
     Pattern("lost_in_a_pool", "handlers", LOST, AT_LEAST_ONCE),
     Pattern("lost_in_the_pool_of_a_step", "handlers", LOST, AT_LEAST_ONCE),
     Pattern("lost_before_a_checkpoint", "handlers", LOST, AT_LEAST_ONCE),
-    Pattern("stopping", "handlers", "guides/handlers.md#stop-early-at-a-deploy", AT_LEAST_ONCE),
+    Pattern("stopping", "handlers", STOPPING, AT_LEAST_ONCE),
+    Pattern("stopping_in_a_step", "handlers", STOPPING, AT_LEAST_ONCE),
     Pattern("scoped", "scoped", CURRENT_SESSION, ALL_OR_NOTHING),
     Pattern("enqueue", "scoped", CURRENT_SESSION, ALL_OR_NOTHING),
     Pattern("scoped_chunks", "scoped", CURRENT_SESSION, ALL_OR_NOTHING),
@@ -60,6 +64,7 @@ PATTERNS = [
     Pattern("checkpoints_without_a_session", "handlers", "guides/long-jobs.md", AT_LEAST_ONCE),
     Pattern("at_most_once", "handlers", ONE_RUN, AT_MOST_ONCE, ("error", "death")),
     Pattern("at_most_once_until_lost", "handlers", ONE_RUN, AT_MOST_ONCE, ("error", "death", "outage")),
+    Pattern("at_most_once_until_stopping", "handlers", STOPPING, AT_MOST_ONCE, ("error", "deploy", "death")),
     Pattern("at_most_once_with_a_session", "handlers", ONE_RUN, AT_MOST_ONCE, ("error", "death", "restart", "outage")),
     Pattern("on_failure", "handlers", "guides/retries.md#react-to-a-permanent-failure", AT_LEAST_ONCE, ("error", "death"), apologizes=True),
     Pattern("chunks", "handlers", "guides/chunked.md", AT_LEAST_ONCE),

@@ -32,6 +32,14 @@ WRONG_IN_0_7 = [
     ("steps_at_once", "error", "failed without a reason"),
     *([("shared_client", "error", "jobs are stuck")] if sys.version_info < (3, 13) else []),
 ]
+WRONG_IN_1_0 = [
+    ("own_scoped_session", "error", "another run has committed"),
+    ("own_scoped_session_async", "error", "another run has committed"),
+    ("stopping", "deploy", "done without all its work"),
+    ("stopping_in_a_step", "deploy", "done without all its work"),
+    ("at_most_once_until_stopping", "deploy", "done without all its work"),
+]
+WRONG_BEFORE = [*(("0.7", *cell) for cell in WRONG_IN_0_7), *(("1.0", *cell) for cell in WRONG_IN_1_0)]
 
 
 @pytest.fixture
@@ -71,18 +79,18 @@ def test_a_session_survives_it_on_sqlite(survive, job, day):
 
 
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize(("job", "day"), [cell[:2] for cell in WRONG_IN_0_7])
-def test_the_cells_that_were_wrong_in_0_7_are_right(survive, job, day):
+@pytest.mark.parametrize(("job", "day"), [cell[1:3] for cell in WRONG_BEFORE])
+def test_the_cells_that_were_wrong_in_a_release_are_right(survive, job, day):
     survive(job, day)
 
 
 @pytest.mark.release_only
 @pytest.mark.compatibility
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize(("job", "day", "violation"), WRONG_IN_0_7)
-def test_the_ledger_notices_them_in_0_7(survive, built, job, day, violation):
+@pytest.mark.parametrize(("release", "job", "day", "violation"), WRONG_BEFORE)
+def test_the_ledger_notices_them_in_that_release(survive, built, release, job, day, violation):
     with pytest.raises(AssertionError, match=violation):
-        survive(job, day, built("0.7"), patience=20)
+        survive(job, day, built(release), patience=20)
 
 
 def test_each_row_names_a_section_of_the_manual():

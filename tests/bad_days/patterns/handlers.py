@@ -6,25 +6,28 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import sqlalchemy as sa
-from ledger import PARTS, note, notes, send, url, write, write_all
+from ledger import PARTS, Entry, note, notes, reach_async, send, url, write, write_all
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import JobContext, Queue, Release
-from sqlqueue.events import JobAttempted
+from sqlqueue import JobContext, Queue
 
 engine = sa.create_engine(url())
 queue = Queue(engine, session_factory=sessionmaker(engine, autoflush=False))
 unknown_to_the_queue = scoped_session(sessionmaker(engine))
 
 
-@queue.on(JobAttempted)
-def clean_up(event):
-    unknown_to_the_queue.remove()
+@queue.job
+def own_scoped_session(order: int) -> None:
+    write_all(unknown_to_the_queue, order)
+    unknown_to_the_queue.commit()
 
 
 @queue.job
-def cleaned_up(order: int) -> None:
-    write_all(unknown_to_the_queue, order)
+async def own_scoped_session_async(order: int) -> None:
+    for part in PARTS:
+        unknown_to_the_queue.add(Entry(order_id=order, part=part))
+        unknown_to_the_queue.flush()
+        await reach_async(order, part)
     unknown_to_the_queue.commit()
 
 
@@ -83,9 +86,14 @@ def lost_in_the_pool_of_a_step(context: JobContext, order: int) -> None:
 def stopping(context: JobContext, order: int) -> None:
     for part in PARTS:
         if context.stopping:
-            raise Release
+            return
         if (order, part) not in notes("sent"):
             send(order, part)
+
+
+@queue.job
+def stopping_in_a_step(context: JobContext, order: int) -> None:
+    context.step("send", stopping, order)
 
 
 @queue.job(max_attempts=3, timeout=3600)
@@ -128,6 +136,11 @@ def at_most_once(order: int) -> None:
 @queue.job(max_attempts=1, on_worker_lost="fail")
 def at_most_once_until_lost(context: JobContext, order: int) -> None:
     lost(context, order)
+
+
+@queue.job(max_attempts=1, on_worker_lost="fail")
+def at_most_once_until_stopping(context: JobContext, order: int) -> None:
+    stopping(context, order)
 
 
 @queue.job(max_attempts=1, on_worker_lost="fail")
