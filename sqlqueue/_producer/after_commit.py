@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.connections.session_watch import outer_transactions, session_watcher
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.deliveries.outcomes import Discard
 from sqlqueue._model.logs import log
@@ -221,6 +221,8 @@ def _after_rollback(session: Session) -> None:
 
 @event.listens_for(Session, "after_transaction_end")
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None and (outer := outer_transactions.get()):  # so that later runs have nothing to check
+        outer_transactions.set((*[other for other in outer if other[0]() is not transaction],))
     if (opened := _open.pop(transaction, None)) is not None:
         opened.closed()
 

@@ -24,7 +24,7 @@ def measure(server, root=record.ROOT):
 def measure_commit(server, commit):
     """Today's scenarios on the package of that commit."""
     with tempfile.TemporaryDirectory() as folder:
-        archive = subprocess.check_output(["git", "archive", commit, "sqlqueue", "tests/support"], cwd=record.ROOT)
+        archive = subprocess.check_output(["git", "archive", commit, "sqlqueue", "tests/support", "docs/background"], cwd=record.ROOT)
         subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
         shutil.copytree(record.FILE.parent, Path(folder, "tests/costs"))
         return measure(server, folder)

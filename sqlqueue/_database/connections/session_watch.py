@@ -107,7 +107,8 @@ def has_unsent_changes(session: Session) -> bool:
 def _after_begin(session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
     if zope.is_loaded():
         zope.remember(session, connection)
-    if (watcher := session_watcher.get()) is not None:
+    watcher = session_watcher.get(False)  # None means that the transaction is the queue's
+    if watcher:
         watcher.add(session, connection)
-    elif transaction.parent is None:
+    elif watcher is False and transaction.parent is None:
         note_outer(session, connection)

@@ -49,7 +49,7 @@ def _patch_registries() -> None:
             return shared
         return own[registry] if registry in own else own.setdefault(registry, type(shared)())
 
-    ScopedRegistry.registry = property(sessions_of, slot.__set__)
+    ScopedRegistry.registry = property(sessions_of, slot.__set__)  # type: ignore[misc]
 
 
 class _JobScope:
