@@ -11,12 +11,14 @@ from functools import partial
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
+from sqlalchemy.engine.default import DefaultExecutionContext
 
 __all__ = [
     "EXECUTING",
     "QUICK",
     "calling_after_commit",
     "intercepting_connects",
+    "report_statements",
     "skip_commits_in_autocommit",
     "wrap_network_calls",
 ]
@@ -28,6 +30,7 @@ ConnectHook: TypeAlias = Callable[[Method, Sequence[Any], dict[str, Any]], Any]
 EXECUTING = ("do_execute", "do_executemany", "do_execute_no_params")
 ENDING = ("do_commit", "do_rollback")
 QUICK = ("do_ping", "set_isolation_level")
+IS_REPORTING = "_sqlqueue_reports_statements"
 IN_TRANSACTION = 1  # a flag of MySQL's server status
 
 _active_hook: ContextVar[tuple[sa.Dialect, ConnectHook] | None] = ContextVar("sqlqueue_connect_hook", default=None)
@@ -71,6 +74,25 @@ def wrap_network_calls(dialect: sa.Dialect, wrap: Callable[[Method, str], Method
     """
     for name in ("connect", *EXECUTING, *ENDING, *QUICK):
         setattr(dialect, name, wrap(getattr(dialect, name), name))
+
+
+def report_statements(dialect: sa.Dialect, watchers: ContextVar[Any]) -> None:
+    """
+    From now on, report each statement that has succeeded to the `SessionWatcher` in context.
+
+    An `after_cursor_execute` listener makes a short transaction a third slower, on its connection or on the engine.
+    """
+    if IS_REPORTING not in vars(dialect):
+        for name in EXECUTING:
+            setattr(dialect, name, partial(_execute_and_report, getattr(dialect, name), watchers))
+        setattr(dialect, IS_REPORTING, True)
+
+
+def _execute_and_report(execute: Method, watchers: ContextVar[Any], cursor: Any, /, *args: Any, **kwargs: Any) -> None:
+    execute(cursor, *args, **kwargs)
+    context = kwargs.get("context", args[-1])
+    if (watcher := watchers.get()) is not None and isinstance(context, DefaultExecutionContext):
+        watcher.note_statement(context.root_connection, cursor, context.statement)
 
 
 def skip_commits_in_autocommit(dialect: sa.Dialect) -> None:

@@ -60,24 +60,22 @@ class OwnSessions(OwnTransactions):
         """
         with suppress(LookupError, RuntimeError, sa.exc.SQLAlchemyError):  # it has no scope here, or several binds
             session = sync_session(value)
-            if session is not None and session not in self._origins and session.in_transaction():
+            if session is not None and session.in_transaction() and id(session.get_transaction()) not in self._begun:
                 connection = session.connection()
                 if connection is not self._test_connection:
                     self.add(session, connection)
 
     def has_open_transaction(self) -> bool:
-        return any(owner.in_transaction() for owner, origin in self._known().items() if not origin.is_outer)
+        return any(not begun.is_outer for _, begun in self._open())
 
     def locks_database(self, source: sa.URL | sa.Engine | None) -> bool:
         """
         Whether the calling code holds the write lock of the queue's whole database, as on SQLite.
         """
-        if not self._origins:
-            return False
-        for origin in self._known().values():
-            if origin.task is not current_task():
+        for _, begun in self._open():
+            if begun.task is not current_task():
                 continue
-            for connection in origin.connections:
+            for connection in begun.used_connections():
                 if connection is self._test_connection or not connection.in_transaction():
                     continue
                 with suppress(sa.exc.SQLAlchemyError):  # the record then waits for the lock, and reports it
@@ -91,10 +89,10 @@ class OwnSessions(OwnTransactions):
         Note from now on where a step writes. Returns the transactions that are open before it.
         """
         self._written[step] = {}
-        if not self._origins:
+        if not self._begun:
             return []
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
-        return [owner.get_transaction() for owner in self._known()]
+        return [owner.get_transaction() for owner, _ in self._open()]
 
     def stop_watching(self, step: StepFunction) -> list[Owner]:
         """
@@ -102,7 +100,7 @@ class OwnSessions(OwnTransactions):
         """
         written = self._written.pop(step)
         before = self._unflushed.pop(step, set())
-        if not self._origins:
+        if not self._begun:
             return []
         owners = {owner for owner, root in written.items() if root is not None and owner.get_transaction() is root}
         return [*owners.union(session for session, item in self._changed_objects(step) if id(item) not in before)]
@@ -113,8 +111,8 @@ class OwnSessions(OwnTransactions):
             self._written[step][owner] = owner.get_transaction()
 
     def _changed_objects(self, step: StepFunction) -> Iterator[tuple[Session, object]]:
-        for owner, origin in self._known().items():
-            is_of_another_step = origin.step is not step and origin.step in self._written
-            if isinstance(owner, Session) and owner.in_transaction() and not is_of_another_step:
+        for owner, begun in self._open():
+            is_of_another_step = begun.step is not step and begun.step in self._written
+            if isinstance(owner, Session) and not is_of_another_step:
                 for item in (*owner.new, *owner.deleted, *filter(owner.is_modified, owner.dirty)):
                     yield owner, item

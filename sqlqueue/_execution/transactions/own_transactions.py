@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
-from weakref import WeakKeyDictionary, WeakSet, ref
+from weakref import WeakSet, ref
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
@@ -27,18 +27,18 @@ from sqlqueue._database.connections.session_watch import (
     session_watcher,
 )
 from sqlqueue._database.dialects.base import commits_each_statement, may_have_changed_rows
+from sqlqueue._database.patches.dialects import report_statements
 from sqlqueue._database.patches.listeners import listen_once
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import StepFunction, current_step
 from sqlqueue._producer.run_sessions import RunSessions
 
-__all__ = ["OpenWrite", "Origin", "OwnTransactions", "Owner", "current_task"]
+__all__ = ["OpenWrite", "OwnTransactions", "Owner", "current_task"]
 
 Owner: TypeAlias = Session | sa.Connection
 
 SAVEPOINT = re.compile(r"(ROLLBACK TO )?SAVEPOINT (\w+)")
 
-_listened_to: WeakSet[sa.Connection] = WeakSet()
 _failed_to_end: WeakSet[sa.RootTransaction] = WeakSet()
 
 
@@ -88,23 +88,29 @@ class OpenWrite:
 
 
 @dataclass(slots=True)
-class Origin:
+class Begun:
     """
-    Who has begun the latest transaction of a session or connection, and what has happened in it.
+    The transaction of a session or connection: who has begun it, and what has happened in it.
     """
 
+    owner: Callable[[], Owner | None]
+    """Weak, because code that never closes its sessions relies on the garbage collector to return their connections."""
     root: Callable[[], object]
-    """A weak reference, as a transaction refers to its owner."""
     thread: int
     task: asyncio.Task[Any] | None
     step: StepFunction | None
-    connections: WeakSet[sa.Connection] = field(default_factory=WeakSet)
+    kept: Owner | None = None
+    """The owner, while it must not be collected: it has written, or has begun for an object that is not flushed yet."""
+    connections: tuple[ref[sa.Connection], ...] = ()
     has_written: bool = False
     had_written: dict[str, bool] = field(default_factory=dict)
     """By the name of each savepoint, whether it had written before that."""
     is_outer: bool = False
     """It was open before the run."""
     is_used: bool = False
+
+    def used_connections(self) -> list[sa.Connection]:
+        return [connection for used in self.connections if (connection := used()) is not None]
 
 
 class OwnTransactions:
@@ -115,59 +121,59 @@ class OwnTransactions:
     def __init__(self, run: HandlerRun) -> None:
         self._run = run
         self._test_connection: sa.Connection | None = run.host.test_connection
-        # Weak, because code that never closes its sessions relies on the garbage collector to return their connections.
-        self._origins: WeakKeyDictionary[Owner, Origin] = WeakKeyDictionary()
-        self._kept: set[Owner] = set()
-        """Those that must not be collected: they have written, or have begun for an object that is not flushed yet."""
+        self._begun: dict[int, Begun] = {}
+        """By the id of each transaction, the oldest first."""
         self._left_by_handler: list[OpenWrite] = []
+        self._has_outer_sessions = False
 
-    def add(self, owner: Owner, connection: sa.Connection | None = None) -> None:
+    def add(self, owner: Owner, connection: sa.Connection | None = None) -> Begun | None:
         root = owner.get_transaction()
         if owner is self._test_connection or root is None:
-            return
-        origin = self._origins.get(owner)
-        if origin is None or origin.root() is not root:
-            origin = Origin(ref(root), threading.get_ident(), current_task(), current_step.get())
-            self._origins.pop(owner, None)  # keep the order in which the transactions began
-            self._origins[owner] = origin
-            self._kept -= {kept for kept in [*self._kept] if not kept.in_transaction()}
-            self._kept.add(owner)
-        if connection is not None and connection not in origin.connections:
-            origin.connections = WeakSet([*origin.connections, connection])  # another thread may be reading it
-            if not origin.has_written:
-                self._kept.discard(owner)
-            if connection not in _listened_to:
-                _listened_to.add(connection)
-                sa.event.listen(connection, "after_cursor_execute", _after_statement)
+            return None
+        begun = self._begun.get(id(root))
+        if begun is None or begun.root() is not root:
+            self._open()  # forgets those that have ended
+            begun = Begun(ref(owner), ref(root), threading.get_ident(), current_task(), current_step.get(), kept=owner)
+            self._begun[id(root)] = begun
+        if connection is not None and ref(connection) not in begun.connections:
+            begun.connections += (ref(connection),)
+            begun.kept = owner if begun.has_written else None
+            report_statements(connection.dialect, session_watcher)
+        return begun
 
     def add_outer_sessions(self) -> None:
         """
         Track the transactions that were open before the run, such as a test's. The handler may use their sessions.
         """
         for session, connection in open_outer_sessions():
-            if not has_unsent_changes(session):  # or the handler's first query would flush them as its own writes
-                self.add(session, connection)
-                self._origins[session].is_outer = True
+            # With unsent changes, the handler's first query would flush them, and they would pass for its writes.
+            if not has_unsent_changes(session) and (begun := self.add(session, connection)):
+                begun.is_outer = True
+                self._has_outer_sessions = True
 
     def note_statement(self, connection: sa.Connection, cursor: Any, statement: str) -> None:
+        if statement.startswith("SELECT") and not self._has_outer_sessions:
+            return
         if connection is self._run.supplied_connection and self._supplied() is not None:
             return
-        owner = self._owner_of(connection)
-        if owner is None:
+        used = ref(connection)
+        users = [(owner, begun) for owner, begun in self._open() if used in begun.connections]
+        if not users:
             return
-        origin = self._origins[owner]
-        origin.is_used = True
-        if WRITE.match(statement) and not commits_each_statement(connection):
+        # The oldest commits the connection's writes, but each session of a test has a savepoint of its own.
+        owner, begun = users[-1] if connection is self._test_connection else users[0]
+        begun.is_used = True
+        if WRITE.match(statement) and (begun.has_written or not commits_each_statement(connection)):
             self._note_write(owner)
             if may_have_changed_rows(connection, cursor):
-                origin.has_written = True
-                self._kept.add(owner)
+                begun.has_written = True
+                begun.kept = owner
         elif savepoint := SAVEPOINT.match(statement):
             is_rollback, name = savepoint.groups()
             if is_rollback:
-                origin.has_written = origin.had_written.get(name, False)
+                begun.has_written = begun.had_written.get(name, False)
             else:
-                origin.had_written[name] = origin.has_written
+                begun.had_written[name] = begun.has_written
 
     def _note_write(self, owner: Owner) -> None:
         """
@@ -178,8 +184,9 @@ class OwnTransactions:
         """
         The sessions and connections in which the calling code has written, and which the queue does not commit.
         """
-        supplied = self._supplied()
-        return [owner for owner, origin in self._open_here() if owner is not supplied and _has_writes(owner, origin)]
+        return [
+            owner for owner, begun in self._open_here() if _has_writes(owner, begun) and owner is not self._supplied()
+        ]
 
     def handler_returned(self) -> None:
         """
@@ -192,51 +199,62 @@ class OwnTransactions:
         """
         Whether an open transaction is async, so that `end` needs `greenlet_spawn`.
         """
-        return any(used.dialect.is_async for _, origin in self._open_here() for used in origin.connections)
+        return any(used.dialect.is_async for _, begun in self._open_here() for used in begun.used_connections())
 
     def end(self) -> bool:
         """
         Roll back what the run has left open. Returns whether writes are lost. Call it after the last middleware.
         """
-        has_lost_writes = not all(write.is_committed for write in self._left_by_handler)
+        has_lost_writes = False
         while self._left_by_handler:
-            self._left_by_handler.pop().stop_following()
-        left_open = [*self._open_here()]
-        has_lost_writes |= any(_has_writes(owner, origin) for owner, origin in left_open)
+            write = self._left_by_handler.pop()
+            write.stop_following()
+            has_lost_writes |= not write.is_committed
         # Sessions go first: the rollback of their connections would leave them with a transaction that has ended.
-        for owner, origin in sorted(left_open, key=lambda pair: isinstance(pair[0], sa.Connection)):
-            if self._is_ours_to_end(owner, origin):
+        left_open = sorted(self._open_here(), key=lambda pair: isinstance(pair[0], sa.Connection))
+        has_lost_writes |= any(_has_writes(owner, begun) for owner, begun in left_open)
+        for owner, begun in left_open:
+            if isinstance(owner, sa.Connection) or self._is_ours_to_end(owner, begun):
                 roll_back(owner)
-            elif isinstance(owner, Session) and not origin.is_outer:
-                for connection in origin.connections:
+            elif not begun.is_outer:
+                for connection in begun.used_connections():
                     note_outer(owner, connection)
-        self._origins.clear()
-        self._kept.clear()
+        self._begun.clear()
         return has_lost_writes
 
-    def _is_ours_to_end(self, owner: Owner, origin: Origin) -> bool:
-        if isinstance(owner, sa.Connection):
-            return True
-        if origin.is_outer and (self._run.host.serves_caller or not (origin.is_used or has_unsent_changes(owner))):
+    def _is_ours_to_end(self, session: Session, begun: Begun) -> bool:
+        if begun.is_outer and (self._run.host.serves_caller or not (begun.is_used or has_unsent_changes(session))):
             return False
-        lent = [used for used in origin.connections if used is owner.bind or used is self._test_connection]
-        # On a test's connection, a rollback needs a savepoint, and also undoes what the queue has written since.
-        return all(
-            used.in_transaction()
-            if used in self._origins
-            else used.in_nested_transaction() and _has_writes(owner, origin)
-            for used in lent
-        )
+        for used in begun.used_connections():
+            is_lent = used is session.bind or used is self._test_connection
+            if is_lent and id(used.get_transaction()) not in self._begun:
+                # On a test's connection, a rollback needs a savepoint, and undoes the queue's later writes too.
+                return used.in_nested_transaction() and _has_writes(session, begun)
+        return True
 
-    def _open_here(self) -> Iterator[tuple[Owner, Origin]]:
+    def _open(self) -> list[tuple[Owner, Begun]]:
         """
-        The open transactions of the calling code. Another thread, or a task that is running, may still commit its own.
+        The transactions that are open, each with its owner.
         """
-        here = threading.get_ident(), current_task()
-        for owner, origin in self._known().items():
-            task = here[1] if origin.task is not None and origin.task.done() else origin.task
-            if (origin.thread, task) == here and owner.in_transaction() and owner.get_transaction() is origin.root():
-                yield owner, origin
+        found = []
+        for key, begun in self._begun.copy().items():  # other threads may add some
+            owner = begun.owner()
+            root = begun.root()
+            if owner is not None and root is not None and owner.get_transaction() is root:
+                found.append((owner, begun))
+            else:
+                self._begun.pop(key, None)
+        return found
+
+    def _open_here(self) -> list[tuple[Owner, Begun]]:
+        """
+        Those of the calling code. Another thread, or another task that is running, may still commit its own.
+        """
+        return [
+            (owner, begun)
+            for owner, begun in self._open()
+            if begun.thread == threading.get_ident() and (begun.task is current_task() or _has_ended(begun.task))
+        ]
 
     def _supplied(self) -> Owner | None:
         """
@@ -245,22 +263,9 @@ class OwnTransactions:
         sessions = self._run.sessions
         return sessions.handler[2] if isinstance(sessions, RunSessions) and sessions.handler is not None else None
 
-    def _known(self) -> dict[Owner, Origin]:
-        """
-        A snapshot of the tracked sessions and connections. Other threads may add some, and only `keyrefs` is atomic.
-        """
-        owners = [reference() for reference in self._origins.keyrefs()]
-        return {owner: origin for owner in owners if owner is not None and (origin := self._origins.get(owner))}
 
-    def _owner_of(self, connection: sa.Connection) -> Owner | None:
-        """
-        The session or connection that commits this connection's writes. Of a test's sessions sharing it, the newest.
-        """
-        users = [owner for owner, origin in self._known().items() if connection in origin.connections]
-        active = [owner for owner in users if owner.in_transaction()]
-        if not active:
-            return None
-        return active[-1] if connection is self._test_connection else active[0]
+def _has_ended(task: asyncio.Task[Any] | None) -> bool:
+    return task is not None and task.done()
 
 
 def current_task() -> asyncio.Task[Any] | None:
@@ -270,18 +275,13 @@ def current_task() -> asyncio.Task[Any] | None:
         return None
 
 
-def _has_writes(owner: Owner, origin: Origin) -> bool:
+def _has_writes(owner: Owner, begun: Begun) -> bool:
     """
     Whether a commit would store anything. After a failed flush it would not, and the handler has seen that error.
     """
     if isinstance(owner, sa.Connection):
-        return origin.has_written
-    return owner.is_active and (origin.has_written or has_unsent_changes(owner))
-
-
-def _after_statement(connection: sa.Connection, cursor: Any, statement: str, *rest: object) -> None:
-    if (watcher := session_watcher.get()) is not None:
-        watcher.note_statement(connection, cursor, statement)
+        return begun.has_written
+    return owner.is_active and (begun.has_written or has_unsent_changes(owner))
 
 
 def _note_error(context: sa.engine.ExceptionContext) -> None:
