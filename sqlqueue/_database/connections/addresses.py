@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.dialects.urls import has_server, url_of
 
-__all__ = ["Likeness", "is_same_address", "is_same_database", "likeness"]
+__all__ = ["Likeness", "address_of", "is_same_address", "is_same_database", "likeness"]
 
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 DEFAULT_PORTS = (5432, 3306)
@@ -50,11 +50,11 @@ def is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bo
 def is_same_address(source: sa.URL | sa.Engine | None, url: sa.URL) -> bool:
     if source is None:
         return False
-    address = _address(url)
-    return address is not None and address == _address(source.url if isinstance(source, sa.Engine) else source)
+    address = address_of(url)
+    return address is not None and address == address_of(source.url if isinstance(source, sa.Engine) else source)
 
 
-def _address(url: sa.URL) -> object:
+def address_of(url: sa.URL) -> object:
     """
     A URL's server and database name, or its SQLite file. None for one in memory, which no other engine sees.
     """

@@ -4,6 +4,7 @@ Calls the function of a step, and stores how that has ended.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NoReturn
@@ -11,6 +12,7 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 
 from sqlqueue._database.connections import zope
+from sqlqueue._database.connections.lost_connections import is_lost_connection, mark_lost_connections
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._execution.async_handlers.greenlets import await_only, can_await, greenlet_spawn
 from sqlqueue._execution.run_writes import RETURNED_WHILE_STOPPING, halt_as_stale
@@ -18,7 +20,7 @@ from sqlqueue._execution.transactions.handler_sessions import HandlerSession
 from sqlqueue._execution.transactions.transactional import run_step_in_session
 from sqlqueue._features.steps.records import FAILED, SECRET, WAITING, Step
 from sqlqueue._model.deliveries.findings import EXCUSED, Fault
-from sqlqueue._model.deliveries.outcomes import Release, Retry, cause_of
+from sqlqueue._model.deliveries.outcomes import Discard, Fail, Release, Retry, cause_of
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.retry_or_fail import blame
 from sqlqueue._model.runs.collaborators import BlockingCaller
@@ -27,6 +29,7 @@ from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.middleware import raise_outcome
 from sqlqueue._model.runs.steps import StepFunction, current_step
 from sqlqueue._model.telemetry import tracing
+from sqlqueue._model.text.failure import chain
 from sqlqueue._producer.run_sessions import sessions_of
 from sqlqueue.errors import JobTimeout, NotTransactional, StaleDelivery
 
@@ -68,6 +71,7 @@ class StepCalls:
         self._connection_lock = connection_lock
         self._results = StepResults(history, errors)
         self._retries = StepRetries(run, history)
+        mark_lost_connections()
 
     def check(self, name: str, function: StepFunction) -> None:
         if function.signature.has_secrets and not self._run.is_sensitive:  # for the rest of the run
@@ -86,28 +90,33 @@ class StepCalls:
         if step.state != WAITING:
             return self._replay(step, function)
         step = self._begin(step, function)
+        handled = sys.exception()
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 self._retries.end_backoff(backoff)
             try:
                 step = self._try(step, function)
             except BaseException as error:
-                self._raise_unless_counted(step, function, error)
-                self._count_failure(step, function, error)
+                is_outage = self._is_outage(error, handled)
+                self._raise_unless_counted(step, function, error, is_outage=is_outage)
+                self._count_failure(step, function, error, is_outage=is_outage)
         return self._deliver(step, function)
 
     async def call_async(self, function: StepFunction, step: Step) -> Any:
         if step.state != WAITING:
             return self._replay(step, function)
         step = self._begin(step, function)
+        handled = sys.exception()
         while step.state == WAITING:
             if (backoff := self._open_backoff(step)) is not None:
                 await self._connection_lock.in_thread(partial(self._retries.end_backoff, backoff))
             try:
                 step = await self._try_async(step, function)
             except BaseException as error:
-                self._raise_unless_counted(step, function, error)
-                await self._connection_lock.record(partial(self._count_failure, step, function, error))
+                is_outage = self._is_outage(error, handled)
+                self._raise_unless_counted(step, function, error, is_outage=is_outage)
+                count = partial(self._count_failure, step, function, error, is_outage=is_outage)
+                await self._connection_lock.record(count)
         return self._deliver(step, function)
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
@@ -154,7 +163,23 @@ class StepCalls:
             self._give_up(step, backoff, restore_error(str(backoff.error)))
         return backoff if backoff is not None and backoff.state == WAITING else None
 
-    def _raise_unless_counted(self, step: Step, function: StepFunction, error: BaseException) -> None:
+    def _is_outage(self, error: BaseException, handled: BaseException | None) -> bool:
+        """
+        Whether a try has failed because a connection of its own to the queue's database was lost.
+
+        Args:
+            handled: the error in whose `except` block the step runs. It is in the chain, but is not this step's.
+        """
+        is_failure = issubclass(type(error), Exception) and not issubclass(type(error), Release | Fail | Discard)
+        if not is_failure or self._run.timed_out:
+            return False
+        earlier = set() if handled is None else set(map(id, chain(handled)))
+        sources = [database.source for database in self._database.shards.values() or [self._database]]
+        return any(is_lost_connection(link, sources) for link in chain(error) if id(link) not in earlier)
+
+    def _raise_unless_counted(
+        self, step: Step, function: StepFunction, error: BaseException, *, is_outage: bool
+    ) -> None:
         """
         Pass the error of a try on to the handler, unless the step has retries of its own that count it.
         """
@@ -171,15 +196,23 @@ class StepCalls:
             self._errors.unstorable = error
         elif not isinstance(error, Exception):
             self._errors.note_interruption(step.name)
+        elif is_outage:  # a handler would take it for the step's failure, and compensate
+            is_repeatable = self._may_run_twice(function)
+            self._run.fault = blame(self._registry, [self._run.held], Fault.DISCONNECT, is_repeatable=is_repeatable)
+            halt(self._run, error)
         else:
             self._store_if_caught(step, store_error(error, is_sensitive=self._run.is_sensitive))
         raise error
 
-    def _count_failure(self, step: Step, function: StepFunction, error: Any) -> None:
+    def _count_failure(self, step: Step, function: StepFunction, error: Any, *, is_outage: bool) -> None:
         assert function.policy is not None
-        backoff = self._retries.count_failure(step, function.policy, error)
+        policy = function.policy._replace(retry_on=(Exception,)) if is_outage else function.policy
+        backoff = self._retries.count_failure(step, policy, error)
         if backoff.state == FAILED:
             self._give_up(step, backoff, cause_of(error))
+        # The next try must not find the handler's session broken, or with the writes of this one.
+        if is_outage or function.has_left_write:
+            halt(self._run, Release())
         if backoff.state != WAITING:
             self._uncommitted.halt_if_stopping()
 

@@ -123,5 +123,6 @@ class _Watch:
             if self._function.policy is not None and is_own_transaction and not self._run.is_async:
                 owner.rollback()  # or the next try would commit both writes
             else:
+                self._function.has_left_write = True
                 problem = f"has a session in which the failed step {self._name!r} has left a write"
                 warn(self._run, f"{problem}, which the next commit would store: let the step take a Session")

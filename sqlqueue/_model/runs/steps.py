@@ -251,6 +251,8 @@ class StepFunction:
         self.is_running = False
         self.saw_lost = False
         """Its code was told that the job's lease is lost."""
+        self.has_left_write = False
+        """It has raised, and its write is still in a transaction that only the end of the run rolls back."""
 
     def __call__(self, *session: object) -> Any:
         return self._function(*session, *self.args, **self.kwargs)

@@ -296,6 +296,18 @@ def test_a_failed_try_is_rolled_back_in_a_scoped_session(shop, engine, written, 
 
 
 @pytest.mark.any_database
+def test_a_failed_try_in_the_handlers_transaction_is_not_committed_with_the_next(shop, engine, written):
+    flaky = failing(1)
+
+    def flow(context):
+        with sessionmaker(engine).begin() as db:
+            context.retrying(backoff=Fixed(0)).step("write", lambda: (db.add(Entry(entry=f"try {flaky.calls}")), flaky()))
+
+    start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["released", "done"], ["try 1"])
+
+
+@pytest.mark.any_database
 def test_the_write_of_a_failed_step_in_the_handlers_transaction_is_warned_of(shop, engine, written, caplog):
     def flow(context):
         with sessionmaker(engine).begin() as db:
