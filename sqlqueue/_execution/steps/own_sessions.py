@@ -20,6 +20,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.lost_connections import mark_errors_of
 from sqlqueue._database.connections.session_watch import WRITE, has_unsent_changes, session_watcher
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
@@ -261,6 +262,7 @@ def _current_task() -> int | None:
 def _listen_to(connection: sa.Connection) -> None:
     if connection not in _listened_to:
         _listened_to.add(connection)
+        mark_errors_of(connection.engine)  # it may have been checked out before the process's first step
         sa.event.listen(connection, "after_cursor_execute", _after_statement)
 
 
