@@ -10,6 +10,7 @@ from typing import Literal
 from sqlalchemy.orm import scoped_session
 
 from sqlqueue._database import database_of
+from sqlqueue._database.connections.session_watch import session_watcher
 from sqlqueue._database.versions import require_v4
 from sqlqueue._features.steps.mailboxes import post_value
 from sqlqueue._features.steps.signals import Answer, send_signal
@@ -62,6 +63,8 @@ def send(
             answer = "accepted"
             job_id = post_value(connection, router.tables, key, text, keep)
         queue = None if job_id is None else wake_receiver(connection, router.tables, job_id)
+    if method == "post" and (watcher := session_watcher.get()) is not None:  # a repeated signal is ignored
+        watcher.note_push("posts to a mailbox")
     if answer == "accepted":
         opened = follow_transaction(session, connection, router.tables, database.wakes_by_push(connection))
         if opened is not None:

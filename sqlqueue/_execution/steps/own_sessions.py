@@ -26,6 +26,7 @@ from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._database.dialects.base import commits_each_statement
 from sqlqueue._database.patches.listeners import listen_once
 from sqlqueue._database.patches.sessions import report_connections
+from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.runs.steps import StepFunction, current_step
 
 __all__ = ["OpenWrite", "OwnSessions", "Owner"]
@@ -105,8 +106,8 @@ class OwnSessions:
 
     def __init__(self, test_connection: sa.Connection | None) -> None:
         report_connections(session_watcher)
-        self.pushed_outside_steps: str | None = None
-        """The name of a job that the handler itself has pushed."""
+        self.last_push: tuple[str, str | None] | None = None
+        """The handler's last push or post outside of steps, in words, and the job's cursor at that time."""
         self._test_connection = test_connection
         self._origins: WeakKeyDictionary[Owner, _Origin] = WeakKeyDictionary()
         self._written: dict[StepFunction, dict[Owner, object]] = {}
@@ -129,9 +130,11 @@ class OwnSessions:
             if self._written or self._watches_all_writes:
                 _listen_to(connection)
 
-    def note_push(self, name: str, /) -> None:
-        if current_step.get() is None:
-            self.pushed_outside_steps = name
+    def note_push(self, action: str, /) -> None:
+        run = current_run()
+        # Middleware pushes before the handler has begun, and does so for each run on purpose.
+        if current_step.get() is None and run is not None and run.held.has_begun:
+            self.last_push = (action, run.cursor)
 
     def add_arguments(self, step: StepFunction) -> None:
         """
