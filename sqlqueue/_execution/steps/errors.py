@@ -66,19 +66,28 @@ class StepErrors:
         if not any(link is known for link in chain(handled) for known in reversed(self._from_steps)):
             self._clean_up = (handled, name)
 
-    def warn_if_cleaned_up(self, error: BaseException) -> None:
+    def advice_after_clean_up(self, error: BaseException) -> str | None:
         """
-        Warn if a step has cleaned up after an error that no step raised. That is not stored, so a retry may succeed.
+        What to do if a step has cleaned up after an error that no step raised, and that has ended the handler.
+
+        That error is not stored, so another attempt could succeed as if nothing had been undone.
         """
         if self._clean_up is None or issubclass(type(error), Fail | Discard):
-            return
+            return None
         handled, name = self._clean_up
-        if any(link is handled for link in chain(error)):
-            warn(
-                self._run,
-                f"has run the step {name!r} because of a {type(handled).__name__} that no step has raised. Its next "
-                "run may go on as if that clean-up had not happened: move the code that raises into a step",
-            )
+        if not any(link is handled for link in chain(error)):
+            return None
+        step = "a step" if self._run.is_sensitive else f"the step {name!r}"
+        advice = (
+            f"has run {step} because of a {type(handled).__name__} that no step has raised. Its next "
+            "run may go on as if that clean-up had not happened: move the code that raises into a step"
+        )
+        # A step in an `except` block may be a fallback, and one that fails has to be retried.
+        is_from_step = any(link is known for link in chain(error, with_contexts=False) for known in self._from_steps)
+        if is_from_step or not issubclass(type(error), Exception):
+            warn(self._run, advice)
+            return None
+        return f"the handler {advice}"
 
     def note_interruption(self, name: str) -> None:
         self.unstorable = StepError(

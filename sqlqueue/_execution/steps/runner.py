@@ -19,7 +19,7 @@ from sqlqueue._features.steps.records import FAILED, Step
 from sqlqueue._features.steps.signals import USE_A_MAILBOX
 from sqlqueue._model.deliveries.outcomes import Discard, Release, Suspended
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._model.runs.halting import Halted, fail_job, halt
+from sqlqueue._model.runs.halting import Halted, fail_job, halt, note_mistake
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.runs.steps import Kind, StepFunction, WaitRequest, current_step
 from sqlqueue._producer.pusher import Pusher
@@ -30,7 +30,7 @@ from .calls import StepCalls
 from .connection_lock import ConnectionLock
 from .drift import warn, warn_of_drift, warn_of_leftovers
 from .errors import StepErrors
-from .history import StepHistory
+from .history import StepFailed, StepHistory
 from .origins import ErrorOrigins
 from .own_sessions import OwnSessions
 from .suspending import StillWaiting, suspend
@@ -41,6 +41,10 @@ __all__ = ["RunSteps"]
 
 MAX_STEPS = 10_000  # each run reads them all
 DO_NOT_CANCEL = "put a timeout inside the step, and in a task group start each step as a task"
+REPEATED_PUSH = (
+    "the handler {} outside of a step and then goes on to a step or wait, so each of its runs would do that again: "
+    "move it into a step whose function takes a Session"
+)
 USE_ANOTHER_NAME = "give each step its own, as in f'page {number}', or use context.retrying() to try one again"
 
 
@@ -83,6 +87,8 @@ class RunSteps:
         self._race_loser: str | None = None
         self._cut_off: str | None = None
         """A step that a cancellation has ended before it was recorded."""
+        self._replayed_push: tuple[str, str | None] | None = None
+        """A push outside of steps that has come before a stored step."""
 
     def step(self, name: str, function: StepFunction, /) -> Any:
         self._reach(Kind.STEP, name, function)
@@ -126,9 +132,27 @@ class RunSteps:
                 self._sessions.add_arguments(function)
                 if (handled := sys.exception()) is not None:
                     self._errors.note_new_step(name, handled)
-        if (pushed := self._sessions.pushed_outside_steps) is not None:
-            self._sessions.pushed_outside_steps = None
-            warn(self._run, f"pushes {pushed} outside of a step, so each of its runs does: move that into a step")
+
+    def _check_pushes(self, kind: Kind, name: str) -> None:
+        """
+        Fail the job before a new step or wait, if the handler has pushed outside of steps. A replay would push again.
+
+        A job that has got past such a push earlier may go on. It fails only if it needs a further run.
+        """
+        if (push := self._sessions.last_push) is None:
+            return
+        self._sessions.last_push = None
+        if (kind, name) in self._history.stored or (Kind.BACKOFF, name) in self._history.stored:
+            self._replayed_push = push
+        elif self._refuse_push(push):
+            raise Halted
+
+    def _refuse_push(self, push: tuple[str, str | None]) -> bool:
+        action, cursor = push
+        is_repeated = cursor == self._run.cursor  # a later checkpoint lets the next run skip it
+        if is_repeated:
+            note_mistake(self._run, StepFailed(REPEATED_PUSH.format(action)))
+        return is_repeated
 
     def _check_run(self) -> None:
         if self._run.halted_by is not None:
@@ -143,6 +167,7 @@ class RunSteps:
             self._refuse_thread(name)
         try:
             self._history.load()
+            self._check_pushes(kind, name)
             if self._history.position(kind, name) is None:
                 self._check_new_work(name)
                 self._store_earlier_work()
@@ -206,6 +231,7 @@ class RunSteps:
 
         if not self._history.is_loaded:
             await branches.holding(self._load())
+        self._check_pushes(kind, name)
         if (position := self._history.position(kind, name)) is not None:
             step = self._history.reach(kind, name)
             await branches.wait_to_replay(position, is_error=step.state == FAILED)
@@ -285,8 +311,10 @@ class RunSteps:
         if not (run.is_async or run.timed_out) and self._in_thread.acquire(timeout=run.delivery.lease_seconds):
             self._in_thread.release()  # a step in another thread has been recorded
         if error is not None and run.halted_by is None:
-            self.advice = self._errors.advice_for(error)
-            self._errors.warn_if_cleaned_up(error)
+            self.advice = self._errors.advice_for(error) or self._errors.advice_after_clean_up(error)
+        # Another task may have pushed while the first was in its wait.
+        if type(run.halted_by) is Suspended and (push := self._sessions.last_push or self._replayed_push):
+            self._refuse_push(push)
         if self._cut_off is not None and not (run.must_end or type(error) is asyncio.CancelledError):
             warn(run, f"has cancelled the step {self._cut_off!r} from outside, so it may run again: {DO_NOT_CANCEL}")
         self._errors.clear()

@@ -69,13 +69,13 @@ def test_a_timeout_leaves_the_mailbox_open(shop, clock, reader, got):
 
 
 def test_a_post_between_the_wait_and_its_settlement_is_not_lost(shop):
-    def flow(context):
+    def posting(context):
         try:
-            context.receive("message", "chat")
+            yield
         finally:
             post(shop, "chat", 7)
 
-    start(shop, flow)
+    start(shop, lambda context: context.receive("message", "chat"), middleware=[posting])
     assert statuses(shop.drain()) == ["released", "done"]
 
 

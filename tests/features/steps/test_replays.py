@@ -171,7 +171,6 @@ def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_a
         (lambda context, run, child: context.step("pay", lambda order: order.update(paid=True), {}), "lacks what the step 'pay'"),
         (lambda context, run, child: context.step("note", [].append, 1), "lacks what the step 'note'"),
         (lambda context, run, child: context.step("note", OUTSIDE.append, 1), None),
-        (lambda context, run, child: child.options(delay=60).enqueue_now(), "pushes child outside of a step"),
         (lambda context, run, child: context.step("push", lambda: child.options(delay=60).enqueue_now().id), None),
         (lambda context, run, child: context.step("refund", refund), "gets the Refund of the step 'refund' as its base class"),
         (lambda context, run, child: context.step("next", next, iter("abc")), "lacks what the step 'next'"),
@@ -181,7 +180,6 @@ def test_a_job_that_returns_before_its_open_wait_is_warned_of(shop, caplog, is_a
         (lambda context, run, child: context.step("next", next, csv.DictReader("abc")), "lacks what the step 'next'"),
         (lambda context, run, child: context.sleep(f"nap {run}", 60), "is suspended, and has left open the sleep 'nap 0'"),
         (lambda context, run, child: context.receive("answer", f"chat {run}"), "passes another key to the receive 'answer'"),
-        (lambda context, run, child: context.join("mails", [child.bind()] * run), "passes 1 jobs to the join 'mails'"),
         (lambda context, run, child: context.step("mail", lambda *_: None, 7, object(), {"a", "b"}), None),
     ],
 )
@@ -234,19 +232,37 @@ def test_a_signal_takes_a_model_as_json(shop):
     assert shop.result(id) == {"day": "2027-01-02"}
 
 
-@pytest.mark.parametrize("is_step", [False, True])
-def test_a_clean_up_after_an_error_that_is_not_stored_is_warned_of(shop, caplog, is_step):
-    read = failing(1)
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_clean_up_after_an_error_that_is_not_stored_fails_the_job(shop, is_wrapped):
+    read, done = failing(1), []
+
+    def flow(context):
+        context.step("charge", done.append, "charged")
+        try:
+            read()
+            context.step("ship", done.append, "shipped")
+        except ConnectionError:
+            context.step("refund", done.append, "refunded")
+            if is_wrapped:
+                raise RuntimeError("no stock") from None
+            raise
+
+    id = start(shop, flow)
+    assert (statuses(shop.drain()), done) == (["failed"], ["charged", "refunded"])
+    assert "has run the step 'refund' because of a ConnectionError" in shop.failed.get(id).error_message
+
+
+def test_a_step_in_an_except_block_is_retried_after_its_own_error(shop):
+    fetch = failing(1)
 
     def flow(context):
         try:
-            context.step("read", read) if is_step else read()
-        finally:
-            context.step("release", str)
+            {}["cached"]
+        except KeyError:
+            context.step("fetch", fetch)
 
     start(shop, flow)
-    shop.drain()
-    assert ("has run the step 'release' because of a ConnectionError" in caplog.text) is not is_step
+    assert statuses(shop.drain()) == ["retrying", "done"]
 
 
 def test_a_stored_error_keeps_lists_enums_and_dates_and_warns_of_a_default(shop, caplog):
