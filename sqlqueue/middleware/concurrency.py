@@ -75,6 +75,8 @@ class WithoutOverlapping(ConcurrencyLimit):
     likes, and the lock of a worker that has died is free when the lease ends. A worker that was stopped for longer than
     its lease has lost its lock with the job, as `context.lost` tells the handler.
 
+    The lock is free between two runs of a job. So a job without `ordered_by` fails at its first step or wait.
+
     Args:
         key: a string, or a function of the context. Jobs with the same key run one at a time. By default each job name
             has its own.

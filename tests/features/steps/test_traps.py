@@ -1,5 +1,5 @@
 """
-Options that do not do what a job with steps may expect of them are warned of, once for each job name.
+Options that do not do what a job with steps may expect of them are refused or warned of.
 """
 
 from __future__ import annotations
@@ -49,21 +49,44 @@ def test_the_duplicate_of_another_job_is_dropped_in_silence(shop, caplog):
     assert (statuses(shop.drain()), caplog.text) == (["done"] * 2, "")
 
 
+def deposits(shop, balance, **options):
+    @shop.job(name="deposit", middleware=[WithoutOverlapping()], **options)
+    def deposit(context: JobContext, amount: int) -> None:
+        before = context.step("read", lambda: balance[-1])
+        context.step("write", balance.append, before + amount)
+
+    deposit.enqueue_now(1)
+    deposit.enqueue_now(2)
+    return statuses(shop.drain(stopping=True))
+
+
 @pytest.mark.any_database
-@pytest.mark.parametrize(("steps", "options", "warnings"), [("ab", {}, 1), ("ab", {"ordered_by": "fleet"}, 0), ("", {}, 0)])
-def test_a_lock_that_lasts_only_for_one_run(shop, caplog, steps, options, warnings):
-    done = []
+def test_a_lock_that_lasts_only_for_one_run_fails_the_job_before_its_first_step(shop):
+    balance = [0]
+    assert (deposits(shop, balance), balance) == (["failed"] * 2, [0])
+    for job in shop.failed.list():
+        assert ("ordered_by" in job.error_message, shop.lookup(job.id).steps) == (True, ())
 
-    @shop.job(name="rollout", middleware=[WithoutOverlapping()], **options)
-    def rollout(context: JobContext, version: int) -> None:
-        for name in steps:
-            context.step(name, done.append, version)
 
-    rollout.enqueue_now(1)
-    rollout.enqueue_now(2)
-    shop.drain(stopping=True)
-    assert caplog.text.count("ordered_by") == warnings
-    assert warnings or done == sorted(done)
+@pytest.mark.any_database
+def test_an_order_key_keeps_the_steps_of_such_jobs_apart(shop):
+    balance = [0]
+    deposits(shop, balance, ordered_by="account")
+    assert balance == [0, 1, 3]
+
+
+@pytest.mark.any_database
+def test_a_job_that_was_suspended_before_it_had_that_lock_may_finish(shop, database, clock):
+    def flow(context):
+        context.sleep("nap", 60)
+        context.step("ship", str)
+
+    start(shop, flow)
+    shop.drain()
+    clock.advance(61)
+    with Queue(database.url, middleware=[WithoutOverlapping()]) as deployed:
+        start(deployed, flow)
+        assert sorted(statuses(deployed.drain())) == ["done", "failed"]
 
 
 def test_a_job_with_the_same_id_on_another_shard_is_not_the_pusher(file_with_tables, tmp_path, caplog):
