@@ -15,16 +15,18 @@ from __future__ import annotations
 import asyncio
 import heapq
 import time
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Coroutine, Mapping
 from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
 from sqlqueue._model.deliveries.outcomes import Suspension
 from sqlqueue._model.logs import JobWarnings, log
-from sqlqueue._model.runs.halting import Halted
+from sqlqueue._model.runs.halting import Halted, note_mistake
 from sqlqueue._model.runs.handler_run import HandlerRun
+from sqlqueue._model.runs.steps import Kind
 
+from .history import StepFailed
 from .step_tasks import StepTasks
 from .suspending import suspend
 from .task_states import Task, awaited_by, find_busy, is_inside_timeout, is_working, tasks_below, tasks_of
@@ -55,8 +57,8 @@ STILL_BUSY = (
     "put slow work and heartbeats into steps, and pass timeout= to a wait in place of asyncio.wait_for()"
 )
 INSIDE_TIMEOUT = (
-    "job %d (%s) is suspended inside asyncio.timeout() or asyncio.wait_for(), which cannot end a wait and starts over "
-    "in each run: pass timeout= to the wait"
+    "a timeout of asyncio or anyio cannot end a wait, because no handler runs while its job is suspended: remove it, "
+    "pass timeout= to the wait, and start that wait over with «sqlqueue failed retry --from-step»"
 )
 
 
@@ -168,7 +170,7 @@ class Branches:
         """
         if self._coordinator is None:
             if self._run.task is None or not any(tasks_of(self._run)):
-                asyncio.get_running_loop().call_soon(self._warn_if_inside_timeout)
+                asyncio.get_running_loop().call_soon(self._refuse_timeouts, {self._run.task: wait})
                 await asyncio.sleep(0)
                 suspend(self._run, [wait])
             self._coordinator = asyncio.create_task(self._coordinate())
@@ -387,7 +389,7 @@ class Branches:
         if self._is_idle and not was_idle:  # look again: a task that has just failed has not woken its parent yet
             return 0
         if self._is_idle:
-            self._warn_if_inside_timeout()
+            self._refuse_timeouts({waiter.task: waiter.wait for waiter in self._waiting})
             with suppress(Halted):
                 suspend(self._run, waits)
             return 0
@@ -396,10 +398,14 @@ class Branches:
             _release([waiter for waiter in self._waiting if waiter.wait is not None and waiter.wait.ends <= now])
         return PAUSE
 
-    def _warn_if_inside_timeout(self) -> None:
-        tasks = (self._run.task, *(waiter.task for waiter in self._waiting))
-        if any(task and is_inside_timeout(task) for task in tasks):
-            log.warning(INSIDE_TIMEOUT, *self._run.held.label, job=self._run.delivery)
+    def _refuse_timeouts(self, waits: Mapping[Task | None, Suspension | None]) -> None:
+        """
+        Fail the job if one of these waits is inside a timeout. A step's backoff may be, as its tries are limited.
+        """
+        waiting = {task for task, wait in waits.items() if task and wait and wait.kind != Kind.BACKOFF}
+        tasks = {*waiting, *tasks_below(self._run.task)}
+        if any(is_inside_timeout(task) and not waiting.isdisjoint(tasks_below(task)) for task in tasks):
+            note_mistake(self._run, StepFailed(INSIDE_TIMEOUT))
 
     def _has_busy_task(self) -> bool:
         """

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
+import sys
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context, ContextVar
 from types import MethodType
 from typing import Any, TypeAlias
@@ -127,7 +130,7 @@ def is_working(task: Task | None) -> bool:
 
 def is_inside_timeout(task: Task) -> bool:
     """
-    Whether the handler's code in a task is inside `asyncio.timeout()`. Python shows that only while the task waits.
+    Whether the handler's code in a task is inside a timeout. Python shows that only while the task waits.
     """
     is_inside = False
     coroutine: Any = task.get_coro()
@@ -135,14 +138,28 @@ def is_inside_timeout(task: Task) -> bool:
         if frame.f_globals.get("__name__") in CALLING_HANDLER:
             is_inside = False  # the timeouts so far are those of middleware and of the job, which limit one run
         else:
-            is_inside = is_inside or any(map(_is_open_timeout, gc.get_referents(coroutine)))
+            is_inside = is_inside or any(_is_timeout_of(task, part) for part in gc.get_referents(coroutine))
         coroutine = coroutine.cr_await
     return is_inside
 
 
-def _is_open_timeout(part: object) -> bool:
+def _is_timeout_of(task: Task, part: object) -> bool:
     """
-    Whether an object is an active `asyncio.Timeout` or its `__aexit__`, which `async with` holds before Python 3.14.
+    Whether an object is a timeout of asyncio or anyio that this task has entered, or a context manager around one.
     """
-    manager = part.__self__ if type(part) is MethodType else part
-    return type(manager) is asyncio.Timeout and manager.when() is not None and "[active]" in repr(manager)
+    manager: Any = part.__self__ if type(part) is MethodType else part  # `with` holds `__exit__` before Python 3.14
+    kind = type(manager)
+    if kind is asyncio.Timeout:
+        has_deadline = manager.when() is not None and "[active]" in repr(manager)
+    elif (anyio := sys.modules.get("anyio")) is not None and issubclass(kind, anyio.CancelScope):
+        has_deadline = manager.deadline != math.inf  # it forgets its task when it ends
+    elif kind.__module__ == "contextlib" and issubclass(kind, AbstractContextManager | AbstractAsyncContextManager):
+        generator = getattr(manager, "gen", None)  # of a `@contextmanager`, such as `anyio.fail_after`
+        return generator is not None and any(_is_timeout_of(task, inner) for inner in gc.get_referents(generator))
+    else:
+        return False
+    return has_deadline and any(owner is task for owner in _attributes_of(manager))
+
+
+def _attributes_of(manager: object) -> Iterable[object]:
+    return vars(manager).values() if hasattr(manager, "__dict__") else gc.get_referents(manager)

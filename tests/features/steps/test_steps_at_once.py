@@ -7,7 +7,9 @@ from __future__ import annotations
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
+import anyio
 import pytest
 from sqlalchemy.ext.asyncio import AsyncSession
 
@@ -279,24 +281,76 @@ def test_steps_in_threads_are_refused_and_the_first_is_recorded(shop):
     assert [step.name for step in shop.lookup(id).steps] == ["first"]
 
 
-@pytest.mark.parametrize("around", ["a wait", "a gather", "a wait in a branch"])
-def test_a_timeout_of_asyncio_around_a_wait_is_warned_of(shop, caplog, around):
-    async def limited(work):
-        async with asyncio.timeout(3600):
-            return await work
+async def in_asyncio_timeout(work):
+    async with asyncio.timeout(3600):
+        return await work
 
+
+async def in_anyio_timeout(work):
+    with anyio.fail_after(3600):
+        return await work
+
+
+async def in_anyio_scope(work):
+    with anyio.move_on_after(3600):
+        return await work
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("limited", [in_asyncio_timeout, partial(asyncio.wait_for, timeout=3600), in_anyio_timeout, in_anyio_scope])
+@pytest.mark.parametrize("around", ["a wait", "a gather", "a wait in a branch", "a gather in a branch"])
+def test_a_timeout_around_a_wait_fails_the_job(shop, around, limited):
     async def flow(context):
         wait = context.wait_for_async("answer")
-        if around == "a wait in a branch":
-            return await asyncio.gather(limited(wait))
-        return await limited(wait if around == "a wait" else asyncio.gather(wait))
+        work = limited(asyncio.gather(wait) if "gather" in around else wait)
+        await (asyncio.gather(work) if "branch" in around else work)
+
+    id = start_async(shop, flow)
+    assert statuses(shop.drain()) == ["failed"]
+    assert "pass timeout= to the wait" in shop.failed.get(id).error_message
+
+
+def test_the_remedy_for_a_timeout_around_a_wait_ends_that_wait(shop, clock):
+    versions = iter([lambda context: in_asyncio_timeout(context.wait_for_async("answer"))])
+    id = start_async(shop, lambda context: next(versions, lambda context: context.wait_for_async("answer", timeout=60))(context))
+    shop.drain()
+    shop.failed.retry(id=id, from_step="answer")
+    shop.drain()
+    clock.advance(61)
+    shop.drain()
+    assert "did not come in time" in shop.failed.get(id).error_message
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("beside_a_wait", [False, True])
+def test_a_timeout_may_be_around_the_backoff_of_a_step(shop, beside_a_wait):
+    async def flow(context):
+        step = in_asyncio_timeout(context.retrying(backoff=Fixed(60)).step_async("ask", failing(1)))
+        await (asyncio.gather(step, context.wait_for_async("answer")) if beside_a_wait else step)
 
     start_async(shop, flow)
     assert statuses(shop.drain()) == ["released"]
-    assert caplog.text.count("pass timeout= to the wait") == 1
 
 
-def test_timeouts_that_are_not_meant_for_a_wait_are_not_warned_of(shop, caplog):
+@pytest.mark.any_database
+def test_the_timeout_of_middleware_does_not_count_in_a_variable_of_the_handler(shop):
+    timeouts = []
+
+    async def bounded(context, call_next):
+        async with asyncio.timeout(60) as timeout:
+            timeouts.append(timeout)
+            return await asyncio.create_task(call_next())
+
+    async def flow(context):
+        timeout = timeouts.pop()
+        await context.wait_for_async("answer")
+        return timeout.when()
+
+    start_async(shop, flow, middleware=[bounded])
+    assert statuses(shop.drain()) == ["released"]
+
+
+def test_timeouts_that_are_not_meant_for_a_wait_are_allowed(shop):
     async def bounded(context, call_next):
         async with asyncio.timeout(60):
             return await call_next()
@@ -304,13 +358,15 @@ def test_timeouts_that_are_not_meant_for_a_wait_are_not_warned_of(shop, caplog):
     async def flow(context):
         async with asyncio.timeout(60) as ended:
             await context.step_async("ask", str)
+        with anyio.move_on_after(60) as left:
+            await context.step_async("ask again", str)
         async with asyncio.timeout(None):
-            await context.wait_for_async("answer")
-        return ended.expired()
+            with anyio.CancelScope():
+                await context.wait_for_async("answer")
+        return ended.expired() or left.cancelled_caught
 
     start_async(shop, flow, timeout=60, middleware=[bounded])
     assert statuses(shop.drain()) == ["released"]
-    assert "asyncio.timeout" not in caplog.text
 
 
 def test_a_gathered_error_is_stored_before_a_suspension(shop, clock):
