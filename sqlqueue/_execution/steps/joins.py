@@ -29,9 +29,8 @@ from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import JoinFailed, JoinTimeout, OptionError
 
 from .checksums import checksum_of_children
-from .drift import warn_of_drift
 from .errors import StepErrors
-from .history import StepHistory
+from .history import StepFailed, StepHistory
 from .results import StepResults
 from .suspending import StillWaiting
 
@@ -65,9 +64,9 @@ class Joins:
             StillWaiting: some children have not ended.
         """
         is_over, children = (True, ()) if step.batch is None else self._history.read(partial(self._read_join, step))
-        if step.name not in self._seen and isinstance(jobs, Collection):  # a generator might repeat an effect
+        if step.name not in self._seen:
             self._seen.add(step.name)
-            self._compare(step, jobs, children)
+            self._compare(step, jobs if isinstance(jobs, Collection) else list(jobs), children)
         if step.state == WAITING and step.batch is not None:
             ends = self._history.end_of(step)
             if not is_over and self._run.delivery.clock() < ends:
@@ -111,11 +110,22 @@ class Joins:
         return stored
 
     def _compare(self, step: Step, jobs: Collection[Any], children: Sequence[sa.Row[Any]]) -> None:
-        join = f"the join {step.name!r}, which keeps its {len(children)} children"
+        """
+        Fail the job if a replay passes other jobs than the join has pushed. Items would get each other's results.
+        """
         if len(jobs) != len(children):
-            warn_of_drift(self._run, f"passes {len(jobs)} jobs to {join}")
-        elif not isinstance(jobs, Set) and not self._are_same(step, jobs, children):
-            warn_of_drift(self._run, f"passes other jobs, or another order of them, to {join}")
+            difference = f"a list of {len(jobs):,}"
+        elif isinstance(jobs, Set) or self._are_same(step, jobs, children):
+            return
+        else:
+            difference = "other jobs, or another order of them"
+        if self._run.is_sensitive:  # a name may hold an argument
+            join, command = "a join", "«sqlqueue failed retry --from-step»"
+        else:
+            join, command = f"the join {step.name!r}", self._errors.rewind_command(step.name)
+        problem = f"{join} has pushed a list of {len(children):,}, and this run passes it {difference}"
+        remedy = f"read the items in a step, so that each run passes the same jobs. To push new children, use {command}"
+        fail_job(self._run, StepFailed(f"{problem}: {remedy}"))
 
     def _are_same(self, step: Step, jobs: Collection[Any], children: Sequence[sa.Row[Any]]) -> bool:
         for job, child in zip(jobs, children, strict=False):

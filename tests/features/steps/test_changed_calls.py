@@ -1,5 +1,5 @@
 """
-A replay that gives a step another function, or a join other children, is warned of.
+A replay that gives a step another function is warned of, and one that gives a join other children fails.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.support.steps import failing, start, start_async, statuses, wake, wri
 pytestmark = pytest.mark.any_database
 
 OTHER_FUNCTION = "passes another function to the step"
-OTHER_JOBS = "passes other jobs, or another order of them, to the join 'all'"
+OTHER_JOBS = "and this run passes it other jobs, or another order of them"
 
 
 def reserve(): ...
@@ -56,13 +56,13 @@ def moved_charge():
     return charge
 
 
-def replay(shop, call, first, second):
+def replay(shop, call, first, second, ending="released"):
     """Run `call(context, first)`, and then `call(context, second)` in the same job. Children do not run."""
     versions = iter([first, second])
     id = start(shop, lambda context: (call(context, next(versions)), context.sleep("last", 60)))
     assert statuses(shop.drain(queues="default")) == ["released"]
     wake(shop, id)
-    assert statuses(shop.drain(queues="default")) == ["released"]
+    assert statuses(shop.drain(queues="default")) == [ending]
     return id
 
 
@@ -163,15 +163,15 @@ def test_a_result_that_was_lost_does_not_become_none(shop):
 
 
 @pytest.mark.parametrize("later", [[2, 3], [2, 1], [1, Decimal(3)]])
-def test_other_children_of_a_waiting_join_are_warned_of(shop, child, caplog, later):
-    id = replay(shop, join, [child.bind(1), child.bind(2)], {number: child.bind(number) for number in later}.values())
-    assert caplog.text.count(OTHER_JOBS) == 1
+def test_other_children_of_a_waiting_join_fail_the_job(shop, child, later):
+    id = replay(shop, join, [child.bind(1), child.bind(2)], {number: child.bind(number) for number in later}.values(), "failed")
+    assert OTHER_JOBS in shop.failed.get(id).error_message
     assert shop.lookup(id).steps[0].result is None
 
 
 @pytest.mark.every_database
 @pytest.mark.parametrize("timeout", [None, 0])
-def test_other_children_of_an_ended_join_are_warned_of(shop, clock, child, caplog, timeout):
+def test_other_children_of_an_ended_join_fail_the_job(shop, clock, child, caplog, timeout):
     customers = list(range(30))
 
     async def flow(context):
@@ -184,7 +184,7 @@ def test_other_children_of_an_ended_join_are_warned_of(shop, clock, child, caplo
     assert OTHER_JOBS not in caplog.text
     customers[-1] = 77
     clock.advance(seconds=61)
-    assert statuses(shop.drain()) == ["done"]
+    assert statuses(shop.drain()) == ["failed"]
     assert OTHER_JOBS in caplog.text
 
 
@@ -194,13 +194,13 @@ def test_a_set_of_children_has_no_order(shop, child, caplog):
     assert caplog.text == ""
 
 
-def test_children_of_another_name_are_warned_of(shop, child, caplog):
+def test_children_of_another_name_fail_the_job(shop, child, caplog):
     other = shop.job(name="refund")(lambda customer: None)
-    replay(shop, join, [child.bind(1)], [other.bind(1)])
+    replay(shop, join, [child.bind(1)], [other.bind(1)], "failed")
     assert OTHER_JOBS in caplog.text
 
 
-def test_a_renamed_child_is_not_warned_of(shop, database, child, caplog):
+def test_a_renamed_child_is_the_same(shop, database, child, caplog):
     id = start(shop, lambda context: join(context, [child.bind(1)]))
     shop.drain(queues="default")
     with Queue(database.url) as deployed:
@@ -210,7 +210,7 @@ def test_a_renamed_child_is_not_warned_of(shop, database, child, caplog):
     assert (shop.lookup(id), caplog.text) == (None, "")
 
 
-def test_equal_children_are_not_warned_of_and_secrets_are_not_compared(queue, database, caplog):
+def test_equal_children_pass_and_secrets_are_not_compared(queue, database, caplog):
     with Queue(database.url, encryption_keys=[key(1)]) as shop:
         child = shop.job(name="bill", queue="children")(bill)
         first = child.bind({"a": 1, "b": {0, 8}}, Mail(to=[0, 8]), "one")  # 0 and 8 collide, so the sets' orders differ
@@ -224,14 +224,38 @@ def test_a_sensitive_run_stores_no_checksum_of_its_childrens_arguments(shop, chi
     assert caplog.text == ""
 
 
-def test_a_replay_does_not_run_a_generator_of_children(shop, child, caplog):
-    later = (child.bind(customer) for customer in [2])
-    replay(shop, join, iter([child.bind(1)]), later)
-    assert (len(list(later)), caplog.text) == (1, "")
+@pytest.mark.parametrize("form", [list, iter])
+def test_a_shorter_list_fails_the_job_before_items_get_the_results_of_others(shop, form):
+    """D3: the remedy is a retry that passes the first list again."""
+    unpriced, prices = [1, 2, 3], {}
+    quote = shop.job(name="quote")(lambda item: item * 10)
+
+    def flow(context):
+        prices.update(zip(unpriced, context.join("all", form([quote.bind(item) for item in unpriced])), strict=False))
+
+    id = start(shop, flow)
+    shop.drain(limit=1)
+    del unpriced[0]
+    assert (statuses(shop.drain())[-1], prices) == ("failed", {})
+    for text in ("has pushed a list of 3, and this run passes it a list of 2", f"--id {id} --from-step all"):
+        assert text in shop.failed.get(id).error_message
+    unpriced.insert(0, 1)
+    shop.failed.retry(id=id)
+    assert (statuses(shop.drain()), prices) == (["done"], {1: 10, 2: 20, 3: 30})
 
 
-def test_a_replay_with_something_else_than_jobs_is_only_warned_of(shop, child, caplog):
-    replay(shop, join, [child.bind(1)], [None])
+def test_the_failure_of_a_sensitive_run_does_not_name_its_join(shop, child, caplog):
+    def call(context, jobs):
+        context.step("log in", log_in, "hunter2")
+        context.join("hunter" + "2", jobs)
+
+    id = replay(shop, call, [child.bind(1)], [], "failed")
+    message = shop.failed.get(id).error_message
+    assert ("read the items in a step" in message, "hunter2" in message + caplog.text) == (True, False)
+
+
+def test_a_replay_with_something_else_than_jobs_fails_the_job(shop, child, caplog):
+    replay(shop, join, [child.bind(1)], [None], "failed")
     assert OTHER_JOBS in caplog.text
 
 
