@@ -112,6 +112,8 @@ class SkipIf(Around):
     """
     Discards the job instead of running it when the condition holds: it is neither done nor failed.
 
+    A job that has stored a step, a wait or a checkpoint is under way, and is not skipped.
+
     Args:
         condition: a plain or async function of the context, or a truth value that is fixed when the job is registered.
 
@@ -128,6 +130,10 @@ class SkipIf(Around):
 
     @contextmanager
     def around(self, context: JobContext) -> Iterator[Awaitable[None] | None]:
+        run = run_of(context)
+        if run is not None and (run.delivery.has_steps or run.cursor is not None):
+            yield None  # the job's own work may have made the condition true
+            return
         holds = self._condition(context) if callable(self._condition) else self._condition
         if inspect.isawaitable(holds):
             yield _discard_if(holds)
