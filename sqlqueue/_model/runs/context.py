@@ -416,7 +416,8 @@ class JobContext(_StepMethods):
         Args:
             max_attempts: how often the function may fail, counting the first call.
             backoff: as for a job, and `Exponential()` by default. Raising `Retry(delay)` overrides it.
-            retry_on: any other error goes to the handler at once, except for `Retry`.
+            retry_on: any other error goes to the handler at once, except for `Retry` and a lost connection to the
+                queue's database.
 
         Example:
             `context.retrying(max_attempts=5, retry_on=ConnectionError).step("upload", upload, file_id)`
@@ -527,6 +528,8 @@ class JobContext(_StepMethods):
     ) -> list[Any]:
         """
         Push bound jobs once, as a batch, and suspend this job until all of them have ended.
+
+        A later run has to pass the same jobs in the same order, or the job fails.
 
         Args:
             timeout: a duration or a date, as for `sleep`. Without it the job waits for ever.
