@@ -70,4 +70,4 @@ def test_each_release_replays_and_shows_the_records_of_the_other_without_a_warni
 def test_0_6_still_compares_arguments_and_keeps_the_checksum_of_a_join_that_it_ends(run):
     run("new", BEGIN)
     assert "passes other arguments to the step 'stage 1'" in run("old", "amount = 8\n" + JOIN)
-    assert "passes other jobs" in run("new", "customers = [2, 3]\n" + END)
+    assert "passes it other jobs" in run("new", "customers = [2, 3]\n" + END)

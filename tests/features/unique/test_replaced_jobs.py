@@ -255,10 +255,12 @@ def test_it_stays_while_its_handler_runs(queue, observer, way):
 
 
 def test_it_stays_if_this_run_has_stored_a_step(queue):
+    def replace() -> None:
+        push(queue, index, 2)
+
     @queue.job(**REPLACING)
     def index(context: JobContext, version: int):
-        push(queue, index, 2)
-        context.step("first", lambda: None)
+        context.step("first", replace)
         raise Release(3600)
 
     push(queue, index, 1)
