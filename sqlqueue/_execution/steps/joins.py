@@ -119,10 +119,9 @@ class Joins:
             return
         else:
             difference = "other jobs, or another order of them"
-        if self._run.is_sensitive:  # a name may hold an argument
-            join, command = "a join", "«sqlqueue failed retry --from-step»"
-        else:
-            join, command = f"the join {step.name!r}", self._errors.rewind_command(step.name)
+        is_sensitive = self._run.is_sensitive  # a name may hold an argument
+        join = "a join" if is_sensitive else f"the join {step.name!r}"
+        command = "«sqlqueue failed retry --from-step»" if is_sensitive else self._errors.rewind_command(step.name)
         problem = f"{join} has pushed a list of {len(children):,}, and this run passes it {difference}"
         remedy = f"read the items in a step, so that each run passes the same jobs. To push new children, use {command}"
         fail_job(self._run, StepFailed(f"{problem}: {remedy}"))
