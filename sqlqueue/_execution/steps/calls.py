@@ -211,7 +211,7 @@ class StepCalls:
         if backoff.state == FAILED:
             self._give_up(step, backoff, cause_of(error))
         # The next try must not find the handler's session broken, or with the writes of this one.
-        if is_outage or function.has_left_write:
+        if (is_outage or function.has_left_write) and not self._run.host.ignores_limits:  # inline() has no next run
             halt(self._run, Release())
         if backoff.state != WAITING:
             self._uncommitted.halt_if_stopping()

@@ -308,7 +308,8 @@ class RunSteps:
         Compare the run with the stored steps, and judge the error that has escaped the handler, if any.
         """
         run = self._run
-        if not (run.is_async or run.timed_out) and self._in_thread.acquire(timeout=run.delivery.lease_seconds):
+        lease = min(run.delivery.lease_seconds, threading.TIMEOUT_MAX)  # it is endless in inline() without tables
+        if not (run.is_async or run.timed_out) and self._in_thread.acquire(timeout=lease):
             self._in_thread.release()  # a step in another thread has been recorded
         if error is not None and run.halted_by is None:
             self.advice = self._errors.advice_for(error) or self._errors.advice_after_clean_up(error)

@@ -54,6 +54,26 @@ def test_inline_skips_sleeps_and_goes_on_at_the_signal(queue, written):
         assert ended == [2]
 
 
+@pytest.mark.parametrize("has_tables", [False, True])
+def test_inline_tries_a_step_again_that_has_left_a_write(tmp_path, has_tables):
+    engine, flaky = sa.create_engine(f"sqlite:///{tmp_path / 'shop.db'}"), failing(1)
+    other = sa.create_engine(f"sqlite:///{tmp_path / 'other.db'}")
+    ENTRIES.create(other)
+
+    def flow(context):
+        with other.begin() as db:
+            context.retrying().step("write", lambda: (write(db, "a"), flaky()))
+
+    with Queue(engine) as queue:
+        if has_tables:
+            queue.metadata.create_all(engine)
+        with queue.inline():
+            start(queue, flow)
+    engine.dispose()
+    other.dispose()
+    assert flaky.calls == 2
+
+
 def test_inline_without_tables_runs_steps_and_refuses_waits(tmp_path):
     engine = sa.create_engine(f"sqlite:///{tmp_path / 'shop.db'}")
     ENTRIES.create(engine)
