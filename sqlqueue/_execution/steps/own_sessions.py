@@ -16,6 +16,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.addresses import is_same_database
+from sqlqueue._database.connections.lost_connections import mark_errors_of
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._execution.transactions.own_transactions import Owner, OwnTransactions, current_task
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -31,16 +32,17 @@ class OwnSessions(OwnTransactions):
 
     def __init__(self, run: HandlerRun) -> None:
         super().__init__(run)
-        self.pushed_outside_steps: str | None = None
-        """The name of a job that the handler itself has pushed."""
+        self.last_push: tuple[str, str | None] | None = None
+        """The handler's last push or post outside of steps, in words, and the job's cursor at that time."""
         self._written: dict[StepFunction, dict[Owner, object]] = {}
         """For each step that is running, the transactions that it has written in."""
         self._unflushed: dict[StepFunction, set[int]] = {}
         """For each such step, the ids of the objects that had unsent changes before it."""
 
-    def note_push(self, name: str, /) -> None:
-        if current_step.get() is None:
-            self.pushed_outside_steps = name
+    def note_push(self, action: str, /) -> None:
+        # Middleware pushes before the handler has begun, and does so for each run on purpose.
+        if current_step.get() is None and self._run.held.has_begun:
+            self.last_push = (action, self._run.cursor)
 
     def add_arguments(self, step: StepFunction) -> None:
         """
@@ -91,6 +93,9 @@ class OwnSessions(OwnTransactions):
         self._written[step] = {}
         if not self._begun:
             return []
+        for _, begun in self._open():
+            for connection in begun.used_connections():
+                mark_errors_of(connection.engine)  # it may have been checked out before the process's first step
         self._unflushed[step] = {id(item) for _, item in self._changed_objects(step)}
         return [owner.get_transaction() for owner, _ in self._open()]
 

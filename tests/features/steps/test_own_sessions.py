@@ -172,6 +172,18 @@ def test_the_application_pays_one_call_for_a_transaction_outside_of_jobs(shop, w
     assert len([module for module in calls if module.startswith("sqlqueue.")]) == 1
 
 
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_step_that_takes_a_session_and_leaves_a_write_in_another_commits_nothing(shop, engine, written):
+    other = Session(engine)
+
+    def book(session: Session) -> None:
+        write(session, "a")
+        write(other, "b")
+
+    id = start(shop, lambda context: (context.step("book", book), context.sleep("nap", 60)))
+    assert (statuses(shop.drain()), written(), shop.lookup(id).steps) == (["failed"], [], ())
+
+
 def test_a_wait_that_rolls_a_step_back_fails_an_async_job(shop, written):
     async def flow(context):
         async with shop.begin_async() as db:
@@ -289,6 +301,18 @@ def test_a_failed_try_is_rolled_back_in_a_scoped_session(shop, engine, written, 
     db, flaky = scoped_session(sessionmaker(engine)), failing(1)
     start(shop, lambda context: context.retrying(backoff=Fixed(0)).step("write", lambda: (WRITES[how](db), flaky(), db.commit())))
     assert (statuses(shop.drain()), written()) == (["done"], ["a"])
+
+
+@pytest.mark.any_database
+def test_a_failed_try_in_the_handlers_transaction_is_not_committed_with_the_next(shop, engine, written):
+    flaky = failing(1)
+
+    def flow(context):
+        with sessionmaker(engine).begin() as db:
+            context.retrying(backoff=Fixed(0)).step("write", lambda: (db.add(Entry(entry=f"try {flaky.calls}")), flaky()))
+
+    start(shop, flow)
+    assert (statuses(shop.drain()), written()) == (["released", "done"], ["try 1"])
 
 
 @pytest.mark.any_database
