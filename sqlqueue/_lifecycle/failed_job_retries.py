@@ -5,7 +5,7 @@ Retries and deletes the jobs in the failed table.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import Container, Sequence, Set
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
@@ -39,8 +39,10 @@ class Retried(NamedTuple):
 
     jobs: int = 0
     queues: Set[str] = frozenset()
-    without_key: int = 0
-    """How many had a unique key that another job holds now."""
+    keys: Set[str] = frozenset()
+    """The unique keys that they have taken."""
+    duplicates: Sequence[int] = ()
+    """The ids of the jobs that stay failed, because their unique keys are taken."""
     moved_in_workflows: int = 0
     """How many have changed their queue, and have later links or a batch."""
 
@@ -58,24 +60,31 @@ def retry_failed(
     ids: Sequence[int],
     cutoff: datetime | None = None,
     to_queue: str | None = None,
+    used_keys: Container[str] = (),
 ) -> Retried:
     """
     Requeue up to 500 failed jobs as they were pushed, or on `to_queue`. A concurrent call may have taken some.
 
-    Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key
-    only if that is free, and belongs to its batch unless that was cancelled.
+    Each is due now, with no attempts used and the deadline as far away as it was from the push. It belongs to its batch
+    unless that was cancelled. A job whose unique key is taken stays failed.
+
+    Args:
+        used_keys: unique keys that count as taken, although their jobs may have ended.
     """
     moves_fair_keys = to_queue is not None and has_v3(connection, tables)
     rows = _lock(connection, tables, _reading(tables, moves_fair_keys), ids, cutoff)
+    keyed = [row for row in rows if isinstance(row.unique_key, str) and row.unique_key.isascii()]  # others are damaged
+    keys = _take_keys(connection, tables, [row for row in keyed if row.unique_key not in used_keys])
+    duplicates = {row.id for row in keyed} - keys.keys()
+    rows = [row for row in rows if row.id not in duplicates]
     if not rows:
-        return Retried()
-    keys = _take_keys(connection, tables, rows)
+        return Retried(duplicates=sorted(duplicates))
     batches = rejoin_batches(connection, tables, Counter(row.batch_id for row in rows if isinstance(row.batch_id, int)))
     changes = [
         {
             "id": row.id,
             "deadline": _new_deadline(row),
-            "unique_key": row.unique_key if row.id in keys else None,
+            "unique_key": keys.get(row.id),
             "batch_id": row.batch_id if row.batch_id in batches else None,
             "last_error": RETRIED if batches.get(row.batch_id) else None,
             **({} if to_queue is None else {"queue": to_queue}),
@@ -107,7 +116,8 @@ def retry_failed(
     return Retried(
         jobs=len(rows),
         queues=queues,
-        without_key=sum(row.unique_key is not None and row.id not in keys for row in rows),
+        keys=set(keys.values()),
+        duplicates=sorted(duplicates),
         moved_in_workflows=sum(row.has_links or row.batch_id in batches for row in moved),
     )
 
@@ -138,11 +148,12 @@ def _lock(
     return [row for row in rows if not row.is_new]
 
 
-def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> dict[int, str]:
+def _take_keys(connection: sa.Connection, tables: Tables, keyed: Sequence[sa.Row[Any]]) -> dict[int, str]:
     """
     Give retried jobs their unique keys back where possible. Returns those keys by job id.
     """
-    keyed = [row for row in rows if isinstance(row.unique_key, str) and row.unique_key.isascii()]  # others are damaged
+    if not keyed:
+        return {}
     free = reserve_keys(connection, tables, {row.unique_key for row in keyed})
     holders: dict[str, int] = {}
     owners = []

@@ -84,7 +84,6 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     if (action := ACTIONS.get(given.get("do", "retry"))) is None:
         raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
     is_retry = action is ACTIONS["retry"]
-    skips_cancelled = is_retry and given.get("skip_cancelled") == "yes"
     is_run = action is ACTIONS["run"]
     skips_sleeps = is_run and given.get("skip_wait") == "yes"
     rate = _rate(given.get("rate"))
@@ -95,6 +94,9 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
     if wanted.state == "all" or not wanted.covers(tables, table):
         raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
+    # A filter takes cancelled jobs only if it asks for them.
+    is_skip_wanted = given.get("skip_cancelled") == "yes" if ids else wanted.reason != Reason.CANCELLED
+    skips_cancelled = is_retry and is_skip_wanted
     fields: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
     page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
     total = 1 if len(ids) == 1 else view.integer("total")
@@ -105,7 +107,6 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         if not total:
             return "no job matches any more"
         fields["total"] = total
-        # A filter for cancelled jobs asks for them on purpose.
         page["cancelled"] = _count_cancelled(view, ids, wanted) if is_retry and wanted.reason != Reason.CANCELLED else 0
         if is_run:
             page["waiting"] = _count_suspended(view, ids, wanted, WAITS)
@@ -118,7 +119,7 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
 
     progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
     rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
-    report = RetryReport(without_key=view.integer("without_key") or 0, unserved=set(given.get("unserved", "").split()))
+    report = RetryReport(duplicates=view.integer("duplicates") or 0, unserved=set(given.get("unserved", "").split()))
     apply = _applying(view, action, wanted, report, skips_cancelled=skips_cancelled, skips_sleeps=skips_sleeps)
     remaining = (id for id in sorted(ids) if id > progress.after_id) if ids else view.search().ids(table, rest)
     problem = None
@@ -126,13 +127,13 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         if not _step(action, apply, remaining, progress, rate):
             cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
             waiting = _count_suspended(view, ids, replace(rest, after_id=None), WAITS) if is_run else 0
-            return with_notes(_closing_note(action, progress, cancelled, waiting), report.notes())
+            return with_notes(_closing_note(action, progress, cancelled, waiting, report.duplicates), report.notes())
     except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
         problem = describe_error(error)
     detail = f": {problem}" if problem else ""
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
     fields |= asdict(progress)
-    fields |= {"without_key": report.without_key, "unserved": " ".join(sorted(report.unserved))}
+    fields |= {"duplicates": report.duplicates, "unserved": " ".join(sorted(report.unserved))}
     fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
     fields |= {"skip_wait": "yes"} if skips_sleeps else {}
     title = f"{action.verb} {plural(total, 'job')}"
@@ -201,13 +202,13 @@ def _count_suspended(view: View, ids: Sequence[int], wanted: JobFilter, kinds: S
     return sum(view.search().count(replace(one, suspended_in=kinds)).total() for one in selected)
 
 
-def _closing_note(action: Action, progress: _Progress, cancelled: int, waiting: int) -> str:
+def _closing_note(action: Action, progress: _Progress, cancelled: int, waiting: int, duplicates: int) -> str:
     notes = [f"{plural(progress.changed, 'job')} {action.done}"]
     if skipped := min(cancelled, progress.total - progress.changed):
         notes.append(f"{plural(skipped, 'cancelled job')} skipped")
     if waiting := min(waiting, progress.total - progress.changed):
         notes.append(f"{plural(waiting, 'job')} left waiting for a signal, children or the end of a sleep")
-    if left := progress.total - progress.changed - skipped - waiting:
+    if (left := progress.total - progress.changed - skipped - waiting - duplicates) > 0:
         notes.append(f"{left:,} had changed meanwhile or were locked")
     return "; ".join(notes)
 

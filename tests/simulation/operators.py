@@ -94,18 +94,20 @@ class Operators(Machine):
         job = self.random.choice(self.model.failed)
         to_queue = (None, *QUEUES)[self.model.step % 3] if "lanes" in self.planner.features else None
         with self.step(f"retry {job} {to_queue=}"):
-            assert self.system.queue.failed.retry(id=[job.id], to_queue=to_queue) == 1
-            job.plan = replace(job.plan, queue=to_queue or job.plan.queue)
-            self.model.retry(job)
+            count = self.system.queue.failed.retry(id=[job.id], to_queue=to_queue)
+            assert count == self.model.retry(job), f"F2 a retry gave a wrong answer: {count}"
+            if count:
+                job.plan = replace(job.plan, queue=to_queue or job.plan.queue)
 
     @operation(lambda self: self.model.failed)
     def retry_all(self) -> None:
         skip = self.random.random() < 0.5
         with self.step(f"retry all{' but the cancelled' * skip}: {self.model.failed}"):
-            retried = [job for job in self.model.failed if not (skip and job.reason == "cancelled")]
-            assert self.system.queue.failed.retry(all=True, skip_cancelled=skip) == len(retried)
-            for job in sorted(retried, key=lambda job: job.id):
-                self.model.retry(job)
+            selected = [job for job in self.model.failed if not (skip and job.reason == "cancelled")]
+            failed = self.system.queue.failed
+            count = failed.retry(all=True) if skip else failed.retry(id=[job.id for job in selected])
+            expected = sum(self.model.retry(job) for job in sorted(selected, key=lambda job: job.id))
+            assert count == expected, f"F2 a retry gave a wrong answer: {count}"
 
     @operation(lambda self: self.model.failed)
     def forget(self) -> None:

@@ -187,16 +187,18 @@ class Model:
         job.deadline = job.plan.deadline and self.hour + job.plan.deadline
         job.attempts, job.has_run, job.parked = 0, False, False
 
-    def retry(self, job: Job) -> None:
+    def retry(self, job: Job) -> bool:
+        """Returns False if the job stays failed, because its key is taken."""
+        if (holder := self.keys.get(job.key or "")) is not None:
+            if holder.replaces or not self._is_overdue(holder):
+                return False
+            self._free_key(holder)
         self.failed.remove(job)
         self.jobs.append(job)
         self._reset(job, 0)
         job.retried = True
-        holder = self.keys.get(job.key or "")
-        if holder is not None and self._is_overdue(holder) and not holder.replaces:
-            self._free_key(holder)
-        if job.key and self.keys.setdefault(job.key, job) is not job:
-            job.key = None
+        if job.key:
+            self.keys[job.key] = job
         self.stale_keys -= self.keys.keys()
         batches = around(job.member)
         if not batches or any(batch.cancelled for batch in batches):
@@ -205,6 +207,7 @@ class Model:
         while member is not None and not member.batch.forgotten:
             member.state, member.batch.stopped = "pending", False
             member = member.batch.member
+        return True
 
     # --- running
 

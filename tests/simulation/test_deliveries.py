@@ -137,10 +137,12 @@ class Model:
     def fail(self, id: int, reason: str, *, is_settled: bool = True) -> None:
         self.failed[id] = FailedJob(self.leave(id, is_settled=is_settled), reason)
 
-    def retry(self, id: int) -> None:
+    def retry(self, id: int) -> bool:
+        if self.holder(self.failed[id].job.key) is not None:
+            return False
         old = self.failed.pop(id).job
-        key = old.key if self.holder(old.key) is None else None
-        self.hold(Job(id, old.queue, old.priority, old.max_attempts, key, due=True, replaces=old.replaces))
+        self.hold(Job(id, old.queue, old.priority, old.max_attempts, old.key, due=True, replaces=old.replaces))
+        return True
 
 
 class Handlers:
@@ -401,9 +403,8 @@ class QueueMachine(RuleBasedStateMachine):
         ids = sorted(self.model.failed)
         if not everything:
             ids = [data.draw(st.sampled_from(ids))]
-        assert self.queue.failed.retry(**_selector(ids, everything)) == len(ids)
-        for id in ids:
-            self.model.retry(id)
+        selected = [id for id in ids if not (everything and self.model.failed[id].reason == "cancelled")]
+        assert self.queue.failed.retry(**_selector(ids, everything)) == sum(map(self.model.retry, selected))
 
     @precondition(lambda self: self.model.failed)
     @rule(data=st.data(), everything=st.booleans())

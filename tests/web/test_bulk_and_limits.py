@@ -124,19 +124,17 @@ def fail_and_cancel(queue: Queue, engine: sa.Engine, failed: int) -> list[int]:
 
 
 @pytest.mark.databases("sqlite")
-def test_a_retry_skips_cancelled_jobs_unless_that_is_unticked(
+def test_a_retry_of_all_matching_jobs_skips_the_cancelled_ones(
     page: Page, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
     fail_and_cancel(queue, engine, 450)
-    for skip, note, left in ((True, "450 jobs retried; 2 cancelled jobs skipped.", 2), (False, "2 jobs retried.", 0)):
-        page.goto("jobs?state=failed")
-        page.get_by_role("button", name="Retry all matching").click()
-        expect(box := page.get_by_label("Skip the 2 cancelled jobs")).to_be_checked()
-        box.set_checked(skip)
-        page.get_by_role("button", name="Retry", exact=True).click()
-        expect(page.get_by_role("status")).to_contain_text(note)
-        assert queue.failed.count() == queue.failed.count(reason="cancelled") == left
+    page.goto("jobs?state=failed")
+    page.get_by_role("button", name="Retry all matching").click()
+    expect(page.locator("#cancelled")).to_contain_text("This skips the 2 cancelled jobs")
+    page.get_by_role("button", name="Retry", exact=True).click()
+    expect(page.get_by_role("status")).to_contain_text("450 jobs retried; 2 cancelled jobs skipped.")
+    assert queue.failed.count() == queue.failed.count(reason="cancelled") == 2
 
 
 def test_only_a_retry_that_mixes_in_cancelled_jobs_offers_to_skip_them(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
@@ -145,7 +143,9 @@ def test_only_a_retry_that_mixes_in_cancelled_jobs_offers_to_skip_them(client: T
         assert "skip_cancelled" not in ask(client, **form)
     assert "Skip the 1 cancelled job " in ask(client, id=ids[:2])
     assert "1 job retried; 1 cancelled job skipped." in ask(client, id=ids[:2], total=2, skip_cancelled="yes")
-    assert "4 jobs retried." in confirm(client, ask(client, all="yes"))  # a form without the field
+    assert "2 jobs retried; 2 cancelled jobs skipped." in confirm(client, ask(client, all="yes"))
+    assert "1 job retried." in ask(client, id=ids[0])
+    assert "1 job retried." in confirm(client, ask(client, reason="cancelled"))
 
 
 def test_paging_shows_each_job_once(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
@@ -245,6 +245,6 @@ def test_the_notes_of_a_retry_cover_all_its_steps(client: TestClient, queue: Que
     job = queue.job(name="job", unique=True)(lambda: None)
     for name in ("old", "new", "new"):
         queue.cancel(job.options(queue=name).enqueue_now().id)
-    page = confirm(client, ask(client, all="yes"), rate="1")
-    assert "3 jobs retried. 2 retried jobs are without their unique key" in page
+    page = confirm(client, ask(client, reason="cancelled"), rate="1")
+    assert "1 job retried. 2 jobs stay failed, because other jobs have their unique keys: forget the copies" in page
     assert "No live worker takes jobs from the queue old." in page

@@ -21,13 +21,19 @@ from sqlqueue._model.jobs.options import check_queue_name
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.key_kinds import KeyKind, arguments_prefix
 from sqlqueue._producer.routing import writing_arguments
-from sqlqueue.errors import OptionError, StepError
+from sqlqueue.errors import OptionError, SqlQueueError, StepError
 
 from .argument_changes import changed_payload
 from .retry_reports import RetryReport, retry_and_report
 from .step_advice import describe_replay, find_stored_errors
 
-__all__ = ["ChangedRetries", "RetryChanges"]
+__all__ = ["ChangedRetries", "KeyTaken", "RetryChanges"]
+
+
+class KeyTaken(SqlQueueError):
+    """
+    A retry with changes is refused, because another job holds the unique key. Raising it rolls the changes back.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +117,9 @@ class ChangedRetries:
 
         Args:
             failed_at: the failure time that the user saw. If the job has run since, the retry is refused.
+
+        Raises:
+            KeyTaken: another job holds its unique key.
         """
         self._import_jobs(changes)
         return self._database.write(partial(self._write, id, changes, failed_at))
@@ -135,7 +144,10 @@ class ChangedRetries:
                 store_arguments(connection, tables, id, plan.columns)
         if plan.rewind is not None:
             rewind_failed(connection, tables, id, plan.rewind)
-        return plan, retry_and_report(connection, tables, [id], cutoff=None, to_queue=changes.to_queue)
+        report = retry_and_report(connection, tables, [id], cutoff=None, to_queue=changes.to_queue)
+        if report.duplicates:
+            raise KeyTaken(report.describe_duplicates())
+        return plan, report
 
     def _plan(self, id: int, changes: RetryChanges, connection: sa.Connection) -> RetryPlan | None:
         failed = self._tables.failed.c

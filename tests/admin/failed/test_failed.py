@@ -574,20 +574,28 @@ def test_a_retry_can_skip_cancelled_jobs(queue: Queue, rate: float | None) -> No
     assert queue.failed.retry(id=[failed[0], cancelled[0]], skip_cancelled=True, rate=rate) == 1
     assert queue.failed.retry(all=True, skip_cancelled=True, rate=rate) == 1
     assert sorted(job.id for job in queue.failed.list()) == cancelled
-    assert queue.failed.retry(all=True, rate=rate) == 2
 
 
-def test_the_command_says_how_many_were_cancelled_and_can_skip_them(queue: Queue, database: Database) -> None:
+def test_only_an_id_or_the_reason_retries_a_cancelled_job(queue: Queue) -> None:
+    _, cancelled = fail_two_and_cancel_two(queue)
+    assert queue.failed.retry(name="a") == 2
+    assert queue.failed.retry(error="cancel") == queue.failed.retry(all=True) == 0
+    assert queue.failed.retry(id=cancelled[0]) == 1
+    assert queue.failed.retry(reason="cancelled") == 1
+
+
+def test_the_command_skips_cancelled_jobs_and_says_how_many(queue: Queue, database: Database) -> None:
     def retry(*arguments: object) -> list[str]:
         return done("failed", "retry", *map(str, arguments), "--url", database.url).splitlines()
 
     failed, cancelled = fail_two_and_cancel_two(queue)
-    hint = "of them had been cancelled: --skip-cancelled leaves those out"
-    assert retry("--all", "--dry-run") == ["4 jobs would be put back", f"2 {hint}"]
-    assert retry("--name", "a", "--dry-run") == ["3 jobs would be put back", f"1 {hint}"]
+    hint = "skipped: to retry cancelled jobs, give their ids or --reason cancelled"
+    assert retry("--all", "--dry-run") == ["2 jobs would be put back", f"2 cancelled jobs would be {hint}"]
+    assert retry("--name", "a", "--dry-run") == ["2 jobs would be put back", f"1 cancelled job would be {hint}"]
     assert retry("--reason", "failed_by_job", "--dry-run") == ["2 jobs would be put back"]
-    assert retry("--all", "--skip-cancelled", "--dry-run") == ["2 jobs would be put back", "2 cancelled jobs would be skipped"]
+    assert retry("--reason", "cancelled", "--dry-run") == ["2 jobs would be put back"]
     assert retry(*cancelled, "--skip-cancelled") == ["2 cancelled jobs skipped"]
     assert retry(failed[0], cancelled[0], "--skip-cancelled") == ["1 job put back", "1 cancelled job skipped"]
-    assert retry("--all", "--skip-cancelled") == ["1 job put back", "2 cancelled jobs skipped"]
-    assert retry("--all") == ["2 jobs put back", f"2 {hint}"]
+    assert retry("--since", "1h") == ["1 job put back", f"2 cancelled jobs {hint}"]
+    assert retry("--all") == ["0 jobs put back", f"2 cancelled jobs {hint}"]
+    assert retry(cancelled[0]) == retry("--reason", "cancelled") == ["1 job put back"]

@@ -1,5 +1,5 @@
 """
-A retry can move jobs to another queue, and warns of queues without a worker and of jobs without their unique key.
+A retry can move jobs to another queue, warns of queues without a worker, and leaves jobs whose unique key is taken.
 """
 
 from __future__ import annotations
@@ -182,14 +182,54 @@ def test_an_invalid_queue_is_refused(queue, retry, fail, name):
     assert queue.failed.count() == 1
 
 
-@pytest.mark.parametrize("how", ["all", "ids", "library"])
-def test_the_jobs_without_their_unique_key_are_counted(queue, retry, serve, fail, caplog, how):
+@pytest.mark.parametrize("how", ["all", "ids", "library", "slowly"])
+def test_of_several_copies_of_a_unique_job_only_the_oldest_is_retried(queue, retry, serve, fail, caplog, how):
+    """F2: a copy whose key is held stays failed."""
     serve()
     ids = [fail(), *(fail(unique=name) for name in "aaab")]
     caplog.clear()
-    if how == "library":
-        queue.failed.retry(all=True, rate=10**6)
+    if how in ("library", "slowly"):
+        assert queue.failed.retry(all=True, rate=10**6 if how == "slowly" else None) == 3
         said = [record.message for record in caplog.records if record.levelname == "WARNING"]
     else:
-        said = warnings_of(retry("--all") if how == "all" else retry(*ids, 10**9))[:1]  # an unknown id ends it with an error
-    assert said == ["2 retried jobs are without their unique key, which another job holds: the copies may run at the same time"]
+        result = retry("--all") if how == "all" else retry(*ids)
+        assert (result.stdout, result.exit_code) == ("3 jobs put back\n", int(how == "ids"))
+        said = warnings_of(result)[:1]
+    advice = "forget the copies, and retry the others later"
+    assert said == [f"2 jobs ({ids[2]}, {ids[3]}) stay failed, because other jobs have their unique keys: {advice}"]
+    assert sorted(job.id for job in queue.failed.list()) == ids[2:4]
+    assert [job.id for job in queue.claim(limit=10)] == [ids[0], ids[1], ids[4]]
+
+
+@pytest.mark.any_database
+def test_a_slow_retry_leaves_a_copy_although_the_first_has_ended(queue, fail, monkeypatch):
+    first, copy = fail(unique="a"), fail(unique="a")
+    pause = SimpleNamespace(sleep=lambda seconds: queue.drain().assert_all_done())
+    monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", pause)
+    assert queue.failed.retry(all=True, rate=1) == 1
+    assert (queue.failed.get(first), [job.id for job in queue.failed.list()]) == (None, [copy])
+
+
+@pytest.mark.any_database
+def test_a_job_whose_key_is_held_is_not_called_missing_and_can_be_retried_later(queue, retry, fail):
+    id = fail(unique="a")
+    with queue.begin() as session:
+        queue.push_named(session, "job", {"number": 2}, unique="a")
+    result = retry(id)
+    assert (result.exit_code, f"1 job ({id}) stays failed" in result.stderr) == (1, True)
+    assert result.stderr.endswith(" 1 job could not be put back\n")
+    assert "no failed job" not in result.stderr
+    queue.drain().assert_all_done()
+    assert retry(id).stdout == "1 job put back\n"
+
+
+def test_new_arguments_are_not_stored_if_their_key_is_held(queue, fail, caplog):
+    """F2: a retry that is refused changes nothing."""
+    id = fail(unique=True)
+    before = queue.failed.get(id)
+    with queue.begin() as session:
+        queue.push_named(session, "job", {"number": 2}, unique=True)
+    assert queue.failed.retry(id=id, arguments={"number": 2}) == 0
+    assert queue.failed.get(id) == before
+    assert f"1 job ({id}) stays failed" in caplog.text
+    assert queue.failed.retry(id=id, arguments={"number": 3}) == 1
