@@ -26,6 +26,7 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.cli import main
+from sqlqueue.testing import Clock
 from tests.support.cli import run
 from tests.support.internals import own_database, tables_of
 from tests.support.pgbouncer import block_of_manual, state_left
@@ -95,6 +96,20 @@ def through(one: Database) -> Iterator[Callable[[], Queue]]:
     yield make
     for queue in queues:
         queue.close()
+
+
+@pytest.mark.parametrize("deadline", [None, 60])
+def test_many_unique_jobs_at_repeatable_read_need_one_session(queue: Queue, one: Database, deadline: int | None) -> None:
+    job = queue.job(name="note", unique=True, deadline=deadline)(lambda number: None)
+    engine = engine_of_manual(one)
+    checkouts = []
+    sa.event.listen(engine, "checkout", lambda *arguments: checkouts.append(None))
+    for created in (10, 10 if deadline else 0):
+        with engine.execution_options(isolation_level="REPEATABLE READ").begin() as connection:
+            assert queue.push_many(connection, [job.bind(number) for number in range(10)]) == created
+        Clock(queue).advance(61)
+    engine.dispose()
+    assert len(checkouts) == 2
 
 
 def operations(queue: Queue) -> Iterator[Callable[[], Any]]:

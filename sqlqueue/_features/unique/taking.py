@@ -372,6 +372,10 @@ def _is_still_overdue(connection: sa.Connection, tables: Tables, key: str, job_i
     if not misses_commits(connection):
         return True
     jobs = tables.jobs.c
+    if database_of(connection.dialect).has_strict_snapshots(connection):
+        # PostgreSQL writes a change's transaction id into the old row version. Its own writer may have left a lock.
+        is_latest = sa.text("(xmax = '0' OR xmax = xmin)")
+        return connection.scalar(sa.select(jobs.id).where(jobs.id == job_id, is_latest)) is not None
     # The second connection finds no row for a job that the caller has pushed itself.
     live = sa.select(jobs.id).where(jobs.id == job_id, jobs.unique_key == key, ~is_overdue(tables))
     return bool(read_fresh(connection, lambda other: other.scalar(live) is None))

@@ -329,13 +329,13 @@ def test_an_old_snapshot_does_not_take_the_key_of_a_live_job(queue, observer, sm
 
 
 @on_servers
-def test_an_old_snapshot_leaves_the_key_if_it_gets_no_second_connection(engine, sms, expired, caller):
+def test_only_mysql_and_mariadb_need_a_second_connection_to_take_the_key(engine, sms, expired, caller):
     def refuse(*arguments):
         raise engine.dialect.loaded_dbapi.OperationalError("too many connections")
 
     connection = caller()
     with listening(engine, "checkout", refuse):
-        assert sms.push(connection, 2) == Pushed(expired, created=False)
+        assert sms.push(connection, 2).created == (engine.dialect.name == "postgresql")
 
 
 def start(pool, observer, connection, action):

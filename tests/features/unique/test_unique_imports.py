@@ -92,6 +92,43 @@ def test_jobs_that_have_ended_since_the_callers_snapshot_are_no_duplicates(engin
         assert numbers_in(queue) == list(range(SIZE))
 
 
+class Borrowed:
+    """A connection that somebody else commits and closes, as in the recipe for Django."""
+
+    def __init__(self, driver):
+        self._driver = driver
+
+    def __getattr__(self, name):
+        return getattr(self._driver, name)
+
+    def leave_it_to_the_owner(self, *arguments): ...
+
+    commit = rollback = close = add_notice_handler = leave_it_to_the_owner
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("has_read", [False, True])
+@pytest.mark.parametrize("kind", ["new", "duplicates", "overdue", "replacements"])
+def test_a_borrowed_connection_keeps_its_transaction_and_its_level(engine, queue, job, has_read, kind):
+    """P2: the engine's second connection is the caller's own."""
+    if kind != "new":
+        push_all(engine, queue, keyed(job, deadline=60 if kind == "overdue" else None))
+        Clock(queue).advance(seconds=61)
+    is_postgresql = engine.dialect.name == "postgresql"
+    with engine.execution_options(isolation_level="REPEATABLE READ").begin() as owner:
+        borrowed = Borrowed(owner.connection.dbapi_connection)
+        options = {"use_native_hstore": False} if is_postgresql else {}
+        borrowing = sa.create_engine(engine.url, creator=lambda: borrowed, poolclass=sa.NullPool, **options)
+        if has_read:
+            take_a_snapshot(owner)
+        with statements(borrowing) as sent, borrowing.connect() as connection:
+            created = queue.push_many(connection, keyed(job, on_conflict="replace" if kind == "replacements" else None))
+        assert [statement for statement in sent if "ISOLATION LEVEL" in statement] == []
+        assert not is_postgresql or owner.exec_driver_sql("SHOW transaction_isolation").scalar() == "repeatable read"
+    assert created == (SIZE if kind == "new" or (kind == "overdue" and is_postgresql) else 0)
+    assert len(numbers_in(queue)) == created + (kind != "new") * SIZE
+
+
 def test_a_job_that_the_caller_has_deleted_is_no_duplicate(engine, queue, job):
     for callers in each_level(engine, queue)():
         push_all(engine, queue, keyed(job))

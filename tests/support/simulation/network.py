@@ -29,8 +29,8 @@ CLOCKS = {
 """How a statement reads the clock, and the constant that replaces it. No column has the clock as its default."""
 REFUSED, SILENT, LOST_ANSWER = "refused", "silent", "lost answer"
 """Kinds of trouble: statements fail at once, statements hang, a COMMIT gets no answer."""
-FRESH_READ = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
-"""With this a push begins a read on a second connection."""
+FRESH_READ = ("SELECT CONNECTION_ID()", "SELECT pg_backend_pid()", "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+"""With one of these a push begins a read on a second connection."""
 
 
 @dataclass
@@ -111,7 +111,7 @@ class Network:
         scheduler, driver = self._scheduler, connection.connection.dbapi_connection
         clock, constant = CLOCKS[connection.dialect.name]
         if (thread := scheduler.current) is not None and thread.process.latency:
-            is_nested = thread.holds_locks and statement == FRESH_READ
+            is_nested = thread.holds_locks and statement in FRESH_READ
             if driver not in self._open and not is_nested:
                 self._travel(thread)
             if not self._gets_through(thread.process):
