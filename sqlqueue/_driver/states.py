@@ -26,6 +26,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
+from sqlqueue._model.deliveries.own_headers import SUCCESSOR
 from sqlqueue._model.runs.steps import Kind
 
 __all__ = [
@@ -38,6 +39,7 @@ __all__ = [
     "has_lease",
     "held_ids",
     "is_parked",
+    "is_successor",
     "is_unstarted",
     "lease_end",
     "leased_by",
@@ -134,6 +136,13 @@ def outside_grace(database: Database, seconds: int) -> str:
     As SQL: a job has no lease, or one that ended at least so many seconds ago.
     """
     return f"(reserved_until IS NULL OR reserved_until <= {database.seconds_ago(seconds)})"
+
+
+def is_successor(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
+    """
+    Whether a job was pushed by the job that held its unique key before it.
+    """
+    return jobs.c.headers.is_not(None) & jobs.c.headers.contains(f'"{SUCCESSOR.name}":')
 
 
 def is_unstarted(jobs: sa.Table) -> sa.ColumnElement[bool]:

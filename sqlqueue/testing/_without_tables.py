@@ -19,6 +19,7 @@ from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.deliveries.own_headers import take_own_headers
 from sqlqueue._model.jobs.job import BoundJob, Pushed
+from sqlqueue._model.jobs.successors import may_be_successor, running_keys
 from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import Queue, parts_of
@@ -50,7 +51,9 @@ class WithoutTables:
         on_end = partial(self._commits.add, session, parts_of(self._queue).pusher.connection(session, "push"))
         key = job.key
         holder = self._holders.get(key)
-        if holder is not None and job.options.on_conflict != "replace":
+        running = running_keys(parts_of(self._queue).pusher.shard)
+        is_successor = key in running and running[key] == holder and may_be_successor(job.options)
+        if holder is not None and job.options.on_conflict != "replace" and not is_successor:
             return Pushed(holder, created=False)
         if holder is not None and holder in self._waiting:
             on_end(rolled_back=partial(self._waiting.update, {holder: self._waiting[holder]}))
@@ -102,7 +105,7 @@ class WithoutTables:
         if job.options.unique_until == "started":
             self._free(key, id)
         with closing(_RowlessWorker(self._queue)) as worker:
-            delivery = _delivery(id, job)
+            delivery = _delivery(id, job, key)
             [run] = worker.work([delivery])
         self._record(replace(run, shard=worker.host.shard))
         self._free(key, id)
@@ -130,7 +133,7 @@ class _RowlessWorker(SteppedWorker):
         self.services.reporter.finish(in_flight, Results(settled={jobs[0].delivery.id}))
 
 
-def _delivery(id: int, job: BoundJob) -> Delivery:
+def _delivery(id: int, job: BoundJob, key: str | None) -> Delivery:
     options = job.options
     now = datetime.now(UTC)
     deadline = options.deadline
@@ -150,6 +153,7 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
         created=now,
         headers=dict(options.stored_headers or {}),
         deadline=deadline,
+        unique_key=key,
     )
     take_own_headers(delivery)
     return delivery

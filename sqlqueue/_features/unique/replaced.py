@@ -1,5 +1,7 @@
 """
 Finds the jobs that a push would have replaced in place, had they not been leased. Their unique keys have new owners.
+
+A job that has passed its key to its own successor is not replaced.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database import Database, by_primary_key, database_of, has_steps, now
 from sqlqueue._database.schema import Query, Tables, built_once
+from sqlqueue._driver.states import is_successor
 
 __all__ = ["lock_replaced"]
 
@@ -44,10 +47,12 @@ def lock_replaced(connection: sa.Connection, tables: Tables, ids: Sequence[int])
 def _replaceable(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
     keys = tables.keys.c
-    new = tables.jobs.alias("new_job").c
+    new = tables.jobs.alias("new_job")
     # Not joins, for which PostgreSQL reads all jobs if it last counted none.
     owner = sa.select(keys.job_id).where(keys.key == jobs.unique_key).correlate(tables.jobs).scalar_subquery()
-    new_job = sa.select(new.id).where(new.id == keys.job_id).correlate(tables.keys).scalar_subquery()
+    new_job = (
+        sa.select(new.c.id).where(new.c.id == keys.job_id, ~is_successor(new)).correlate(tables.keys).scalar_subquery()
+    )
     replacement = sa.select(new_job).where(keys.key == jobs.unique_key, keys.job_id != jobs.id).scalar_subquery()
     query = sa.select(jobs.id, jobs.unique_key, owner.label("owner"), replacement.is_not(None).label("is_replaced"))
     query = query.where(database.among(jobs.id), jobs.unique_key.is_not(None))

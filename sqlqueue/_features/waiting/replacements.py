@@ -1,5 +1,6 @@
 """
 A job that has replaced a started one waits until that has ended. Otherwise the old data could be written last.
+A unique job's successor waits in the same way.
 
 The push cannot park it, because a worker of release 0.5 would not wake it. It names the old job in a header, and the
 claim parks it. When the old job ends, it wakes the new owner of its unique key.
@@ -13,10 +14,11 @@ import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, by_primary_key, read_by_keys
 from sqlqueue._database.schema import FAR, Query, Tables, built_once
-from sqlqueue._driver.states import Reservation, has_lease, is_parked, wait_mark, waits_for
+from sqlqueue._driver.states import Reservation, has_lease, is_parked, is_successor, wait_mark, waits_for
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
+from sqlqueue._model.deliveries.own_headers import SUCCESSOR
 from sqlqueue._model.key_kinds import LOCK, REPLACED_LIST, replaced_job_in, split_suffix
 from sqlqueue._model.runs.steps import Kind
 
@@ -33,8 +35,8 @@ class Replacements(Gate):
     """
     Parks a job until the jobs that it replaces have ended. The keys of this gate are their ids, as strings.
 
-    A suspended job holds up no other, as it may wait for days. Nor does one that waits for its turn, which the new job
-    may have.
+    A suspended job holds up only its own successor, as it may wait for days. One that waits for its turn, which the new
+    job may have, holds up none.
     """
 
     kind = REPLACED
@@ -97,12 +99,14 @@ class Replacements(Gate):
     @staticmethod
     def name_of(awaited: str | None) -> str | None:
         key = replaced_job_in(awaited)
-        return key and f"job {key}, which it replaces"
+        return key and f"job {key}, which had its unique key"
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         key = replaced_job_in(Reservation.of(row).holder)
         if not is_parked or key is None:
             return None
+        if SUCCESSOR.is_in(row["headers"]):
+            return Blocker(f"it is the successor of job {key}, which has to end first", int(key))
         return Blocker(f"it replaces job {key}, which has started and has to end first", int(key))
 
     def _read_active(self, keys: Set[str]) -> set[str]:
@@ -116,5 +120,11 @@ def _active(tables: Tables, database: Database) -> Query:
     awaited = sa.func.coalesce(waits_for(jobs), "")
     is_suspended = awaited.in_([wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)])
     waits_for_turn = is_parked(jobs) & (awaited == "")
-    is_active = has_lease(jobs) | ~(is_suspended | waits_for_turn)
+    keys = tables.keys.c
+    new = jobs.alias("new_job")
+    # Not joins, for which PostgreSQL reads all jobs if it last counted none.
+    successor = sa.select(new.c.id).where(new.c.id == keys.job_id, is_successor(new)).correlate(tables.keys)
+    of_key = sa.select(successor.scalar_subquery()).where(keys.key == jobs.c.unique_key, keys.job_id != jobs.c.id)
+    has_successor = of_key.correlate(jobs).scalar_subquery().is_not(None)
+    is_active = has_lease(jobs) | ~(is_suspended | waits_for_turn) | (is_suspended & has_successor)
     return by_primary_key(sa.select(jobs.c.id).where(database.among(jobs.c.id), is_active), jobs)

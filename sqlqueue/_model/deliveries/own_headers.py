@@ -20,6 +20,7 @@ __all__ = [
     "FINDINGS",
     "REPLACES",
     "STEPS",
+    "SUCCESSOR",
     "TIMEOUT",
     "take_own_headers",
     "without_own_headers",
@@ -75,8 +76,11 @@ CHILD = OwnHeader[Lineage | None](
 )
 CLOCK_OFFSET = OwnHeader("sqlqueue-clock-offset", "{:.6f}".format, _seconds)
 REPLACES = OwnHeader[tuple[int, ...]]("sqlqueue-replaces", lambda ids: " ".join(map(str, ids)), _ids)
+SUCCESSOR = OwnHeader("sqlqueue-successor", lambda _: "true", bool)
+"""Beside `REPLACES`: the job only waits for the old one, which goes on to its own end."""
 HIDDEN = frozenset(
-    header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD, CLOCK_OFFSET, REPLACES)
+    header.name
+    for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD, CLOCK_OFFSET, REPLACES, SUCCESSOR)
 )
 """Handlers, listeners and reports do not see these. They do see `CHECKPOINT`, as in release 0.3."""
 

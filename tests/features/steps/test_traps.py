@@ -7,38 +7,10 @@ from __future__ import annotations
 import shutil
 
 import pytest
-from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, Queue, batch, chain
+from sqlqueue import JobContext, Queue
 from sqlqueue.middleware import WithoutOverlapping
 from tests.support.steps import start, statuses
-
-PUSHES = {
-    "push": lambda queue, session, job: job.push(session),
-    "push_many": lambda queue, session, job: queue.push_many(session, [job]),
-    "chain": lambda queue, session, job: chain(job).push(session),
-    "batch": lambda queue, session, job: batch([job]).push(session),
-}
-
-
-@pytest.mark.parametrize("how", PUSHES)
-@pytest.mark.parametrize(("options", "runs", "warnings"), [({}, 2, 1), ({"unique_until": "started"}, 4, 0)])
-def test_a_successor_that_is_dropped_as_a_duplicate_of_its_pusher(shop, caplog, how, *, options, runs, warnings):
-    rooms = set()
-
-    def go_on(session: Session, room: int) -> None:
-        PUSHES[how](shop, session, chat.bind(room))
-
-    @shop.job(name="chat", unique=True, **options)
-    def chat(context: JobContext, room: int) -> None:
-        if room not in rooms:
-            rooms.add(room)
-            context.step("go on", go_on, room)
-
-    chat.enqueue_now(1)
-    chat.enqueue_now(2)
-    assert statuses(shop.drain()) == ["done"] * runs
-    assert caplog.text.count('unique_until="started"') == warnings
 
 
 @pytest.mark.any_database
