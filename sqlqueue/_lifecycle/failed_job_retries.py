@@ -60,6 +60,7 @@ def retry_failed(
     ids: Sequence[int],
     cutoff: datetime | None = None,
     to_queue: str | None = None,
+    *,
     used_keys: Container[str] = (),
 ) -> Retried:
     """

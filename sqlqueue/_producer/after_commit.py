@@ -18,6 +18,7 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
 from sqlqueue._database.connections.session_watch import session_watcher
+from sqlqueue._database.patches.sessions import CLOSED
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.deliveries.outcomes import Discard
 from sqlqueue._model.logs import log
@@ -187,6 +188,8 @@ def _awaiting_frame() -> FrameType | None:
 
 @event.listens_for(Session, "after_transaction_create")
 def _after_create(session: Session, transaction: SessionTransaction) -> None:
+    if CLOSED in session.__dict__:
+        del session.__dict__[CLOSED]
     opened = open_transaction(session) if transaction.nested else None
     if opened is not None:
         opened.savepoints[id(transaction)] = len(opened.pushes)

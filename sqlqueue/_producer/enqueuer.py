@@ -17,6 +17,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue._database import ErrorKind, database_of, kind_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.sessions import check_session, jobs_bind, sync_session
+from sqlqueue._database.patches.sessions import mark_closed_sessions
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.queue_sessions import is_async_instance
 from sqlqueue._model.jobs.job import BoundJob, Pushable, Pushed
@@ -27,7 +28,7 @@ from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 
 from .after_commit import OpenTransaction, following
 from .joining import current_block, joining
-from .late_pushes import refuse_if_ended
+from .late_pushes import refuse_if_closed, refuse_if_ended
 from .pending_sends import add_send
 from .run_sessions import RunSessions, sessions_of
 
@@ -43,7 +44,7 @@ OWN_LOCK = (
 
 def check_current_session(source: CurrentSession | None) -> CurrentSession | None:
     """
-    Check the option `current_session`, and return it.
+    Check the option `current_session`, and return it. From now on, closed sessions are recognized.
 
     Raises:
         OptionError: it cannot be called, or it makes a new session at each call.
@@ -56,6 +57,8 @@ def check_current_session(source: CurrentSession | None) -> CurrentSession | Non
     if source is not None and not callable(source):
         kind = type_name(source)
         raise OptionError(f"current_session must be a scoped_session or a function that returns a session, got {kind}")
+    if source is not None and not _is_scoped(source):
+        mark_closed_sessions()
     return source
 
 
@@ -148,23 +151,35 @@ class Enqueuer:
         Return the session of the open `joining` block, or else the application's current one.
 
         Raises:
-            NotTransactional: there is no current session.
+            NotTransactional: there is no current session, or it is closed.
+        """
+        session, is_scoped = self._find_current(method)
+        # A scoped session is closed between its requests. A job's run checks for itself that it has committed.
+        if not is_scoped and current_run() is None:
+            refuse_if_closed(session, method)
+        return session
+
+    def _find_current(self, method: str) -> tuple[object, bool]:
+        """
+        The current session, and whether it comes from a scoped session.
         """
         if (block := current_block(self)) is not None:
-            return block.session
+            return block.session, block.is_scoped
         cause = None
+        is_scoped = _is_scoped(self.current_session)
         if self.current_session is None:
             why = "this queue has no current_session"
         else:
             try:  # outside of a request, a context variable raises LookupError and Flask raises RuntimeError
                 session: Any = self.current_session()
-                if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
+                if _is_scoped(session):
                     session = session()
+                    is_scoped = True
             except Exception as error:
                 session = None
                 cause = error
             if session is not None or self._is_faked():
-                return session
+                return session, is_scoped
             why = "current_session returned None" if cause is None else f"current_session raised {type(cause).__name__}"
         raise NotTransactional(
             f"{method}() has no session to push in: {why}. "
@@ -250,6 +265,11 @@ class Enqueuer:
             raise LockTimeout(OWN_LOCK.format(f"an open transaction, perhaps your own, has locked {locked}")) from error
         opened.committed()
         return pushed
+
+
+def _is_scoped(source: object) -> bool:
+    # Checked by type, because a mock passes isinstance.
+    return issubclass(type(source), scoped_session) or is_async_instance(source, "async_scoped_session")
 
 
 def _push(work: Pushable, connection: sa.Connection) -> tuple[Pushed, OpenTransaction]:

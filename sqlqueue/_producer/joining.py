@@ -16,7 +16,7 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session, scoped_session
 
 from sqlqueue._database.connections.sessions import sync_session
-from sqlqueue._database.patches.sessions import calling_before_end, replacing_begin
+from sqlqueue._database.patches.sessions import CLOSED, calling_before_end, mark_closed_sessions, replacing_begin
 from sqlqueue._database.queue_sessions import is_async_instance
 from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
@@ -41,6 +41,7 @@ class Block:
     sync: Any
     run: object
     """The run of a job that has opened it, if any."""
+    is_scoped: bool
     is_open: bool = True
     transaction: object = None
     """The Session's first transaction. Compared by identity, so the order of listeners does not matter."""
@@ -109,11 +110,14 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
         TypeError: not a session or Connection.
     """
     # Checked by type, because a mock passes isinstance.
-    if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
+    is_scoped = issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session")
+    if is_scoped:
         session = session()
-    block = Block(owner, session, sync_session(session) or session, current_run())
+    block = Block(owner, session, sync_session(session) or session, current_run(), is_scoped)
     with ExitStack() as cleanup:
         if issubclass(type(block.sync), Session):
+            mark_closed_sessions()
+            vars(block.sync).pop(CLOSED, None)
             block.note_transaction()
             on_begin = vars(block.sync).setdefault(ON_BEGIN, [])
             on_begin.append(block.note_transaction)

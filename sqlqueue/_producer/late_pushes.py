@@ -1,5 +1,5 @@
 """
-Pushes that come after the end of their transaction, as in a listener of the commit.
+Pushes that come after the end of their transaction, as in a listener of the commit or in a background task.
 """
 
 from __future__ import annotations
@@ -7,15 +7,31 @@ from __future__ import annotations
 from sqlalchemy.exc import InvalidRequestError
 
 from sqlqueue._database.connections.sessions import sync_session
+from sqlqueue._database.patches.sessions import CLOSED
 from sqlqueue.errors import NotTransactional
 
-__all__ = ["refuse_if_ended"]
+__all__ = ["refuse_if_closed", "refuse_if_ended"]
 
 
 class TransactionEnded(NotTransactional, InvalidRequestError):
     """
     A push came after its transaction had ended. Applications may also catch it as SQLAlchemy's own error for that.
     """
+
+
+def refuse_if_closed(session: object, method: str) -> None:
+    """
+    Refuse to enqueue in a session that nobody has used since it was closed. Nobody would end that transaction.
+
+    Raises:
+        NotTransactional: the session is closed.
+    """
+    if CLOSED in getattr(sync_session(session), "__dict__", ()):
+        raise TransactionEnded(
+            f"{method}() has found the current session closed, as in a background task after its request, so nobody "
+            f"would commit the job. Call {method.replace('enqueue', 'enqueue_now')}(…), which commits by itself. "
+            "To use the session again, call its begin() first"
+        )
 
 
 def refuse_if_ended(session: object, error: Exception) -> None:

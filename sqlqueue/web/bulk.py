@@ -95,8 +95,7 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     if wanted.state == "all" or not wanted.covers(tables, table):
         raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
     # A filter takes cancelled jobs only if it asks for them.
-    is_skip_wanted = given.get("skip_cancelled") == "yes" if ids else wanted.reason != Reason.CANCELLED
-    skips_cancelled = is_retry and is_skip_wanted
+    skips_cancelled = is_retry and (given.get("skip_cancelled") == "yes" if ids else wanted.reason != Reason.CANCELLED)
     fields: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
     page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
     total = 1 if len(ids) == 1 else view.integer("total")

@@ -4,6 +4,7 @@ Patches to the application's Sessions and Connections.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
@@ -16,13 +17,18 @@ from sqlalchemy.orm import Session
 from sqlqueue.errors import NotTransactional
 
 __all__ = [
+    "CLOSED",
     "calling_before_end",
     "choosing_shard",
+    "mark_closed_sessions",
     "replacing_begin",
     "replacing_commit",
     "report_connections",
     "simulating_flush",
 ]
+
+CLOSED = "_sqlqueue_closed"
+"""An attribute of a Session that is closed. Whoever sees it in use again removes this."""
 
 
 @cache
@@ -42,6 +48,45 @@ def report_connections(watchers: ContextVar[Any]) -> None:
         return transaction
 
     sa.Connection.begin = begin_and_report  # type: ignore[assignment, method-assign]
+
+
+@cache
+def mark_closed_sessions() -> None:
+    """
+    Patch `Session.close` to set `CLOSED`, and the start of a `with` block to remove it.
+
+    Outside a transaction `close` fires no event, and leaves the session as if it were new.
+    """
+    close = Session.close
+    enter = Session.__enter__
+
+    @wraps(close)
+    def close_and_mark(session: Session) -> None:
+        close(session)
+        session.__dict__[CLOSED] = True
+        # An application may import it at any time, and we cannot without greenlet.
+        if (kind := getattr(sys.modules.get("sqlalchemy.ext.asyncio"), "AsyncSession", None)) is not None:
+            _unmark_in_async_blocks(kind)
+
+    @wraps(enter)
+    def unmark_and_enter(session: Session) -> Session:
+        session.__dict__.pop(CLOSED, None)
+        return enter(session)
+
+    Session.close = close_and_mark  # type: ignore[assignment, method-assign]
+    Session.__enter__ = unmark_and_enter  # type: ignore[assignment, method-assign]
+
+
+@cache
+def _unmark_in_async_blocks(kind: Any) -> None:
+    enter = kind.__aenter__
+
+    @wraps(enter)
+    async def unmark_and_enter(session: Any) -> Any:
+        session.sync_session.__dict__.pop(CLOSED, None)
+        return await enter(session)
+
+    kind.__aenter__ = unmark_and_enter
 
 
 def calling_before_end(session: Session | sa.Connection, callback: Callable[[], None]) -> AbstractContextManager[None]:

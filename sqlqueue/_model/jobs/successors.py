@@ -11,10 +11,11 @@ from sqlqueue._model.runs.context import current_run
 
 from .options import PushOptions
 
-__all__ = ["RunningKeys", "may_be_successor", "running_keys"]
+__all__ = ["NOT_RUNNING", "RunningKeys", "may_be_successor", "running_keys"]
 
 RunningKeys: TypeAlias = Mapping[str, int]
 """The ids of the jobs whose run is pushing, by their stored unique keys. The run of a chunk has several."""
+NOT_RUNNING: RunningKeys = {}
 
 
 def running_keys(shard: str | None) -> RunningKeys:
@@ -23,7 +24,7 @@ def running_keys(shard: str | None) -> RunningKeys:
     """
     run = current_run()
     if run is None or run.host.shard != shard:
-        return {}
+        return NOT_RUNNING
     deliveries = (held.delivery for held in run.members or [run.held])
     return {job.unique_key: job.id for job in deliveries if job.unique_key is not None}
 

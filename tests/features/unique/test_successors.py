@@ -98,10 +98,10 @@ def test_the_job_is_retried_and_has_one_successor_that_waits_for_it(queue, obser
                 raise ValueError
 
     first = poll.enqueue_now(True).id
-    assert runs_after(queue, 0) == [(first, "retried")]
+    assert runs_after(queue, 0) == [(first, "retrying")]
     assert runs_after(queue, 2) == []
     assert f"it is the successor of job {first}" in queue.lookup(pushed[0].id).why_waiting
-    assert runs_after(queue, 100) == [(first, "retried")]
+    assert runs_after(queue, 100) == [(first, "retrying")]
     assert runs_after(queue, 2) == []
     assert [run for run in runs_after(queue, 100) if run[1] != "failed"] == [(first, "done"), (pushed[-1].id, "done")]
     assert [push.created for push in pushed] == [True, deadline is not None, False]  # an overdue successor loses its key
