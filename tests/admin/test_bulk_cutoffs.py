@@ -31,7 +31,7 @@ def failed_ids(queue):
     return sorted(job.id for job in queue.failed.list())
 
 
-@pytest.mark.parametrize("how", ["all", "filter", "ids", "command"])
+@pytest.mark.parametrize("how", ["filter", "ids", "command"])
 def test_a_slow_retry_leaves_the_jobs_that_are_cancelled_meanwhile(queue, database, ids, monkeypatch, how):
     def meanwhile(seconds):
         queue.failed.retry(id=ids[2])  # it has been selected already
@@ -40,9 +40,9 @@ def test_a_slow_retry_leaves_the_jobs_that_are_cancelled_meanwhile(queue, databa
 
     monkeypatch.setattr("sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=meanwhile))
     if how == "command":
-        assert done("failed", "retry", "--all", "--rate", "1", "--url", database.url).startswith("2 jobs put back\n")
+        assert done("failed", "retry", "--reason", "cancelled", "--rate", "1", "--url", database.url).startswith("2 jobs put back\n")
     else:
-        selection = {"all": {"all": True}, "filter": {"queue": "default"}, "ids": {"id": ids}}[how]
+        selection = {"filter": {"reason": "cancelled"}, "ids": {"id": ids}}[how]
         assert queue.failed.retry(rate=1, **selection) == 2
     assert failed_ids(queue) == ids[2:]
 
@@ -52,7 +52,7 @@ def test_a_slow_retry_does_not_wait_for_the_jobs_that_it_leaves(queue, ids, monk
     monkeypatch.setattr(
         "sqlqueue._admin.failed.failed_jobs.time", SimpleNamespace(sleep=lambda seconds: pauses.append(queue.cancel(ids[3])))
     )
-    assert (queue.failed.retry(all=True, rate=1), len(pauses)) == (3, 2)
+    assert (queue.failed.retry(reason="cancelled", rate=1), len(pauses)) == (3, 2)
 
 
 def test_forget_leaves_a_job_that_fails_meanwhile(queue, ids):

@@ -113,7 +113,7 @@ def operator(shop):
     oldest = min(job.id for job in shop.queue.find())
     assert shop.queue.cancel(oldest, children=True)
     shop.await_log("is cancelled")
-    assert shop.queue.failed.retry(all=True)
+    assert shop.queue.failed.retry(reason="cancelled")
     shop.release(*running)
     end(shop)
     return {STRUCK}

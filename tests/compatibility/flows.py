@@ -162,7 +162,7 @@ def finish():
     found["at once"] = work_off()
     found["answers"] = {key: signal(key, 4) for key in ("awaited", "resume", "early", "taken", "timed out")}
     push(receiver.bind("early"))
-    queue.failed.retry(name="cancelled")
+    queue.failed.retry(name="cancelled", reason="cancelled")
     found["after the signals"] = work_off()
     Clock(queue).advance(HOUR)
     found["after an hour"] = work_off()

@@ -260,9 +260,8 @@ def test_a_key_that_another_job_has_taken_is_left_to_it(queue: Queue, observer: 
     with queue.begin() as session:
         second = queue.push_named(session, "job", {}, unique="a")
     assert second.created
-    assert queue.failed.retry(id=first) == 1
-    jobs = jobs_in(observer, queue)
-    assert (jobs[first]["unique_key"], jobs[second.id]["unique_key"]) == (None, "unique:job/a")
+    assert queue.failed.retry(id=first) == 0
+    assert (list(jobs_in(observer, queue)), queue.failed.count()) == ([second.id], 1)
     assert keys_in(observer, queue) == {"unique:job/a": second.id}
 
 
@@ -273,8 +272,8 @@ def test_of_two_failed_jobs_with_one_key_the_first_that_is_retried_holds_it(queu
         with queue.begin() as session:
             ids.append(queue.push_named(session, "job", {}, unique="a").id)
         fail(queue)
-    assert queue.failed.retry(all=True) == 2
-    assert [jobs_in(observer, queue)[id]["unique_key"] for id in ids] == ["unique:job/a", None]
+    assert queue.failed.retry(all=True) == 1
+    assert {id: row["unique_key"] for id, row in jobs_in(observer, queue).items()} == {ids[0]: "unique:job/a"}
     with queue.begin() as session:
         assert queue.push_named(session, "job", {}, unique="a").id == ids[0]
 
@@ -347,8 +346,8 @@ def test_somebody_who_pushes_the_same_key_is_waited_for(queue: Queue, observer: 
         assert retrying.is_alive()
         transaction.commit()
         retrying.join(PATIENCE)
-    assert counts == [1]
-    assert {job: row["unique_key"] for job, row in jobs_in(observer, queue).items()} == {id: None, other: "unique:job/a"}
+    assert counts == [0]
+    assert {job: row["unique_key"] for job, row in jobs_in(observer, queue).items()} == {other: "unique:job/a"}
 
 
 RETRY_ALL = """

@@ -121,7 +121,7 @@ def test_moved_jobs_keep_their_options_and_their_order(queue, observer, retry, s
 def test_a_job_can_be_moved_in_tables_without_fair_keys(tmp_path):
     with Queue(create_version_1(f"sqlite:///{tmp_path}/old.db")) as queue:
         queue.cancel(queue.job(name="job")(lambda: None).enqueue_now().id)
-        assert queue.failed.retry(all=True, to_queue="new") == queue.pending("new") == 1
+        assert queue.failed.retry(reason="cancelled", to_queue="new") == queue.pending("new") == 1
 
 
 def test_a_moved_job_still_waits_for_its_rate_limit(queue):

@@ -40,7 +40,7 @@ def test_the_whole_tree_ends_and_can_be_retried(shop, clock, node, was_cancelled
     assert asyncio.run(shop.cancel_async(id, children=True))
     assert (queued(shop), shop.failed.count(reason="cancelled")) == ([stranger], 9)
     assert not shop.cancel(id, children=True)
-    shop.failed.retry(all=True)
+    shop.failed.retry(reason="cancelled")
     shop.drain()
     clock.advance(hours=2)
     shop.drain()

@@ -70,7 +70,7 @@ def test_it_does_not_hide_the_jobs_behind_it(queue, job, running):
     assert versions(claim_as_worker(queue, (), 1, 60)) == [7]
 
 
-def test_it_passes_on_the_slot_that_it_was_woken_for_if_the_old_job_is_back(queue, job):
+def test_it_passes_on_the_slot_that_it_was_woken_for_if_the_old_job_is_back(queue, observer, job):
     @queue.job(name="limited", limit=1)
     def limited(version: int): ...
 
@@ -82,6 +82,8 @@ def test_it_passes_on_the_slot_that_it_was_woken_for_if_the_old_job_is_back(queu
     queue.fail(running, "no")
     assert claim(queue) == []
     queue.complete(holder)
+    with observer.begin() as connection:  # as release 1.0 retries a job whose key is taken
+        connection.execute(tables_of(queue).failed.update().values(unique_key=None))
     queue.failed.retry(all=True)
     assert versions(claim(queue) + claim(queue)) == [1, 8]
 

@@ -2,8 +2,8 @@
 P3: a unique job that pushes itself again with a delay gets one successor, which waits for its end.
 """
 
-import os
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 import sqlalchemy as sa
@@ -12,6 +12,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue, batch, chain
 from sqlqueue.testing import Clock
+from tests.support.apps.polling import polling_queue
 from tests.support.internals import consumer_of
 from tests.support.rows import keys_in
 from tests.support.workers import work_off_in_threads
@@ -53,7 +54,7 @@ def test_a_transactional_handler_polls(queue, how):
 
 
 @pytest.mark.parametrize("kind", ["plain", "at a time", "async", "async transactional"])
-def test_other_handlers_poll(queue, kind):
+def test_other_handlers_poll(queue, database, kind):
     def plain() -> None:
         poll.options(delay=60).enqueue_now()
 
@@ -67,22 +68,21 @@ def test_other_handlers_poll(queue, kind):
         await poll.options(delay=60).push_async(session)
 
     handlers = {"plain": plain, "at a time": at_a_time, "async": awaiting, "async transactional": transactional}
-    poll = queue.job(name="poll", unique="k")(handlers[kind])
-    assert_polls(queue, poll)
+    with Queue(database.url) as own:  # only with a URL can it open async sessions
+        poll = own.job(name="poll", unique="k")(handlers[kind])
+        assert_polls(own, poll)
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.skipif(os.name != "posix", reason="needs fork"))])
-def test_a_worker_runs_the_successor(queue, observer, isolated):
-    @queue.job(name="poll", unique="k", isolated=isolated)
-    def poll(left: int) -> None:
-        if left:
-            poll.options(delay=60).enqueue_now(left - 1)
-
-    poll.enqueue_now(1)
-    for _ in range(2):
-        assert work_off_in_threads(queue).counts["done"] == 1
-        Clock(queue).advance(60)
+@pytest.mark.parametrize("isolated", [False, True])
+def test_a_worker_runs_the_successor(queue, database, observer, isolated):
+    factory = partial(polling_queue, database.url, isolated=isolated)
+    with factory() as polling:
+        with polling.begin() as session:
+            polling.push_named(session, "poll", {"left": 1})
+        for _ in range(2):
+            assert work_off_in_threads(polling, queue_factory=factory).counts["done"] == 1
+            Clock(queue).advance(60)
     assert (queue.find(), keys_in(observer, queue)) == ([], {})
 
 
@@ -100,7 +100,7 @@ def test_the_job_is_retried_and_has_one_successor_that_waits_for_it(queue, obser
     first = poll.enqueue_now(True).id
     assert runs_after(queue, 0) == [(first, "retrying")]
     assert runs_after(queue, 2) == []
-    assert f"it is the successor of job {first}" in queue.lookup(pushed[0].id).why_waiting
+    assert f"it is the successor of job {first}, which has to end first" in queue.lookup(pushed[0].id).why_waiting
     assert runs_after(queue, 100) == [(first, "retrying")]
     assert runs_after(queue, 2) == []
     assert [run for run in runs_after(queue, 100) if run[1] != "failed"] == [(first, "done"), (pushed[-1].id, "done")]

@@ -299,19 +299,18 @@ def test_a_retried_job_takes_its_key_again(engine: Engine, queue: Queue, send_in
     assert push(engine, send_invoice, "one") == Pushed(held.id, created=False)
 
 
-def test_a_retried_job_leaves_the_key_to_the_job_that_took_it_meanwhile(
+def test_a_failed_job_is_retried_only_after_the_job_that_took_its_key_meanwhile(
     engine: Engine, observer: Engine, queue: Queue, send_invoice: JobOfNumber
 ) -> None:
     first = push(engine, send_invoice, "one")
     queue.fail(queue.claim()[0], ValueError("no"))
     second = push(engine, send_invoice, "one")
     assert second.created
+    assert queue.failed.retry(all=True) == 0
+    assert job_ids(observer, queue) == [second.id]
+    queue.complete(*queue.claim())
     assert queue.failed.retry(all=True) == 1
-    assert job_ids(observer, queue) == [first.id, second.id]
-    for delivery in sorted(queue.claim(limit=2), key=lambda delivery: delivery.id):
-        assert delivery.unique is (delivery.id == second.id)
-        queue.complete(delivery)
-        assert len(key_names(observer, queue)) == (1 if delivery.id == first.id else 0)
+    assert [(delivery.id, delivery.unique) for delivery in queue.claim()] == [(first.id, True)]
 
 
 # --- rows that no push of ours left -----------------------------------------------------------------------------------

@@ -349,8 +349,8 @@ def test_a_job_that_comes_back_behind_its_successor_holds_no_key(engine: Engine,
     assert (again.id, again.payload) == (first.id, {"number": 1})
     queue.fail(again, "no")
     assert [(claimed.id, claimed.payload) for claimed in queue.claim(limit=2)] == [(second.id, {"number": 3})]
-    assert queue.failed.retry(all=True) == 1
-    assert failed_in(observer, queue) == {}
+    assert queue.failed.retry(all=True) == 0
+    assert list(failed_in(observer, queue)) == [first.id]
     assert push(engine, job) == Pushed(second.id, created=False)
 
 

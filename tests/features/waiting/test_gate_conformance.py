@@ -246,7 +246,7 @@ class Contract:
         line.claim()
         assert queue.cancel(holder)
         if is_retried:
-            assert queue.failed.retry(all=True) == 1
+            assert queue.failed.retry(reason="cancelled") == 1
         with line.worker() as worker:
             worker.advance(0.1)
             for seconds in (1, 1, 3600, 1):  # all its cleaning becomes due, while the database's clock stays

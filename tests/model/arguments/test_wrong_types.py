@@ -57,7 +57,7 @@ def test_an_operator_can_see_and_remove_the_row(queue, observer, caplog, column)
         assert queue.get(id).id == id
         assert queue.cancel(id)
     assert len(queue.failed.list()) == len(ids)
-    assert queue.failed.retry(all=True) == len(ids)
+    assert queue.failed.retry(reason="cancelled") == len(ids)
     for id in ids:
         assert queue.cancel(id)
     assert queue.failed.forget(all=True) == len(ids)
