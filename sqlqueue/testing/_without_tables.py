@@ -14,12 +14,12 @@ from functools import partial
 from typing import NoReturn
 
 from sqlqueue._consumer.settlements import Results
+from sqlqueue._lifecycle.unique_jobs import may_be_successor, running_keys
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.deliveries.own_headers import take_own_headers
 from sqlqueue._model.jobs.job import BoundJob, Pushed
-from sqlqueue._model.jobs.successors import may_be_successor, running_keys
 from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.runs.held_job import HeldJob
 from sqlqueue._queue import Queue, parts_of
@@ -52,7 +52,7 @@ class WithoutTables:
         key = job.key
         holder = self._holders.get(key)
         running = running_keys(parts_of(self._queue).pusher.shard)
-        is_successor = key in running and running[key] == holder and may_be_successor(job.options)
+        is_successor = (key, holder) in running.items() and may_be_successor(job.options)
         if holder is not None and job.options.on_conflict != "replace" and not is_successor:
             return Pushed(holder, created=False)
         if holder is not None and holder in self._waiting:

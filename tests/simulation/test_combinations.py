@@ -95,7 +95,7 @@ def test_a_job_that_is_cancelled_and_retried_while_it_runs_does_not_keep_its_tur
     queue.drain()
     with app.running(ordered) as id:
         assert queue.cancel(id)
-        assert queue.failed.retry(all=True) == 2
+        assert queue.failed.retry(id=[job.id for job in queue.failed.list()]) == 2
         assert not queue.drain()
         assert f"job {id}" in " ".join(queue.lookup(older).why_waiting)
     queue.drain()
@@ -266,7 +266,7 @@ def test_an_outer_batch_drops_its_callback_when_its_failed_member_is_retried_out
     assert member.batch is not None
     assert queue.batches.cancel(member.batch)
     assert queue.cancel(member.id)
-    assert queue.failed.retry(all=True) == 1
+    assert queue.failed.retry(reason="cancelled") == 1
     with engine.connect() as connection:
         assert "top secret" not in str([tuple(row) for row in connection.exec_driver_sql("SELECT * FROM sqlqueue_batches")])
 

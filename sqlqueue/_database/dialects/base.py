@@ -348,6 +348,12 @@ class Database(ABC):
         """
         return False
 
+    def session_id(self, connection: sa.Connection) -> int | None:
+        """
+        The server's id of the session that this transaction runs in. None without a server.
+        """
+        return None
+
     def plan_comment(self) -> str:
         """
         A changing SQL comment that forces a new plan on the application's connections. Empty where not needed.
