@@ -260,9 +260,8 @@ def test_a_key_that_another_job_has_taken_is_left_to_it(queue: Queue, observer: 
     with queue.begin() as session:
         second = queue.push_named(session, "job", {}, unique="a")
     assert second.created
-    assert queue.failed.retry(id=first) == 1
-    jobs = jobs_in(observer, queue)
-    assert (jobs[first]["unique_key"], jobs[second.id]["unique_key"]) == (None, "unique:job/a")
+    assert queue.failed.retry(id=first) == 0
+    assert (list(jobs_in(observer, queue)), queue.failed.count()) == ([second.id], 1)
     assert keys_in(observer, queue) == {"unique:job/a": second.id}
 
 
@@ -273,8 +272,8 @@ def test_of_two_failed_jobs_with_one_key_the_first_that_is_retried_holds_it(queu
         with queue.begin() as session:
             ids.append(queue.push_named(session, "job", {}, unique="a").id)
         fail(queue)
-    assert queue.failed.retry(all=True) == 2
-    assert [jobs_in(observer, queue)[id]["unique_key"] for id in ids] == ["unique:job/a", None]
+    assert queue.failed.retry(all=True) == 1
+    assert {id: row["unique_key"] for id, row in jobs_in(observer, queue).items()} == {ids[0]: "unique:job/a"}
     with queue.begin() as session:
         assert queue.push_named(session, "job", {}, unique="a").id == ids[0]
 
@@ -347,8 +346,8 @@ def test_somebody_who_pushes_the_same_key_is_waited_for(queue: Queue, observer: 
         assert retrying.is_alive()
         transaction.commit()
         retrying.join(PATIENCE)
-    assert counts == [1]
-    assert {job: row["unique_key"] for job, row in jobs_in(observer, queue).items()} == {id: None, other: "unique:job/a"}
+    assert counts == [0]
+    assert {job: row["unique_key"] for job, row in jobs_in(observer, queue).items()} == {other: "unique:job/a"}
 
 
 RETRY_ALL = """
@@ -574,20 +573,28 @@ def test_a_retry_can_skip_cancelled_jobs(queue: Queue, rate: float | None) -> No
     assert queue.failed.retry(id=[failed[0], cancelled[0]], skip_cancelled=True, rate=rate) == 1
     assert queue.failed.retry(all=True, skip_cancelled=True, rate=rate) == 1
     assert sorted(job.id for job in queue.failed.list()) == cancelled
-    assert queue.failed.retry(all=True, rate=rate) == 2
 
 
-def test_the_command_says_how_many_were_cancelled_and_can_skip_them(queue: Queue, database: Database) -> None:
+def test_only_an_id_or_the_reason_retries_a_cancelled_job(queue: Queue) -> None:
+    _, cancelled = fail_two_and_cancel_two(queue)
+    assert queue.failed.retry(name="a") == 2
+    assert queue.failed.retry(error="cancel") == queue.failed.retry(all=True) == 0
+    assert queue.failed.retry(id=cancelled[0]) == 1
+    assert queue.failed.retry(reason="cancelled") == 1
+
+
+def test_the_command_skips_cancelled_jobs_and_says_how_many(queue: Queue, database: Database) -> None:
     def retry(*arguments: object) -> list[str]:
         return done("failed", "retry", *map(str, arguments), "--url", database.url).splitlines()
 
     failed, cancelled = fail_two_and_cancel_two(queue)
-    hint = "of them had been cancelled: --skip-cancelled leaves those out"
-    assert retry("--all", "--dry-run") == ["4 jobs would be put back", f"2 {hint}"]
-    assert retry("--name", "a", "--dry-run") == ["3 jobs would be put back", f"1 {hint}"]
+    hint = "skipped: to retry cancelled jobs, give their ids or --reason cancelled"
+    assert retry("--all", "--dry-run") == ["2 jobs would be put back", f"2 cancelled jobs would be {hint}"]
+    assert retry("--name", "a", "--dry-run") == ["2 jobs would be put back", f"1 cancelled job would be {hint}"]
     assert retry("--reason", "failed_by_job", "--dry-run") == ["2 jobs would be put back"]
-    assert retry("--all", "--skip-cancelled", "--dry-run") == ["2 jobs would be put back", "2 cancelled jobs would be skipped"]
+    assert retry("--reason", "cancelled", "--dry-run") == ["2 jobs would be put back"]
     assert retry(*cancelled, "--skip-cancelled") == ["2 cancelled jobs skipped"]
     assert retry(failed[0], cancelled[0], "--skip-cancelled") == ["1 job put back", "1 cancelled job skipped"]
-    assert retry("--all", "--skip-cancelled") == ["1 job put back", "2 cancelled jobs skipped"]
-    assert retry("--all") == ["2 jobs put back", f"2 {hint}"]
+    assert retry("--since", "1h") == ["1 job put back", f"2 cancelled jobs {hint}"]
+    assert retry("--all") == ["0 jobs put back", f"2 cancelled jobs {hint}"]
+    assert retry(cancelled[0]) == retry("--reason", "cancelled") == ["1 job put back"]

@@ -349,8 +349,8 @@ def test_a_job_that_comes_back_behind_its_successor_holds_no_key(engine: Engine,
     assert (again.id, again.payload) == (first.id, {"number": 1})
     queue.fail(again, "no")
     assert [(claimed.id, claimed.payload) for claimed in queue.claim(limit=2)] == [(second.id, {"number": 3})]
-    assert queue.failed.retry(all=True) == 1
-    assert failed_in(observer, queue) == {}
+    assert queue.failed.retry(all=True) == 0
+    assert list(failed_in(observer, queue)) == [first.id]
     assert push(engine, job) == Pushed(second.id, created=False)
 
 
@@ -443,6 +443,7 @@ def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNum
                 replacing.push(connection, 1)
         costs.append(len(sent))
     costs[1] -= 2  # versions 2 and 3 of the tables, once for a process
+    costs[1] -= 2 * server.has_lagging_reads  # the ids of both sessions, once for a connection
     assert tuple(costs) == expected
 
 
