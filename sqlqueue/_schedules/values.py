@@ -30,7 +30,7 @@ class Schedule:
     rule: Rule
     work: Callable[[], Workflow]
     """A function, because routes may be added after a decorator has declared the schedule."""
-    catch_up: bool = False
+    catch_up: bool = True
     overlap: bool = True
     shard: str | None = None
     """If None, a declared schedule pushes on the shard that its jobs name, or on each."""

@@ -2,13 +2,15 @@
 A due time is pushed exactly once, or the log and the list say that it was skipped and why.
 """
 
+from datetime import timedelta
+
 import pytest
 
 from sqlqueue import Fail, OptionError, Queue, UnusableDatabase, Worker, batch, chain
 from sqlqueue.testing import Clock
 from tests.support.cli import done, run
 from tests.support.internals import scheduler_of
-from tests.support.schedules import at, look, pushed_times, waiting
+from tests.support.schedules import at, look, pushed_times, store, waiting
 from tests.support.table_versions import create_version_1
 
 pytestmark = pytest.mark.sampled
@@ -193,3 +195,28 @@ def test_on_version_1_declared_schedules_work_and_set_names_the_migration(fresh_
             with pytest.raises(UnusableDatabase, match=r"queue\.schedules\.set needs version 2 of the tables: run «sqlqueue migrate»"):
                 queue.schedules.set(session, "t", "@daily", queue.job(name="b")(lambda: None).bind())
             assert not queue.schedules.delete(session, "t")
+
+
+@pytest.mark.parametrize(("options", "runs"), [({}, 1), ({"catch_up": False}, 0)], ids=["by default", "unless told otherwise"])
+@pytest.mark.parametrize("way", ["decorator", "declared", "stored"])
+@pytest.mark.databases("sqlite")
+def test_a_monthly_run_that_no_worker_was_there_for_is_made_up(queue, way, options, runs):
+    """S1."""
+    invoices = queue.job(name="invoices", **({"schedule": "@monthly", **options} if way == "decorator" else {}))(lambda: None)
+    if way == "declared":
+        queue.schedule("invoices", "@monthly", invoices.bind(), **options)
+    elif way == "stored":
+        store(queue, "invoices", "@monthly", invoices.bind(), **options)
+    scheduler_of(queue).run()
+    back = queue.schedules.get("invoices").next_at + timedelta(minutes=10)
+    for _ in range(2):
+        scheduler_of(queue).run(back)
+    assert len(queue.find()) == runs
+
+
+@pytest.mark.parametrize(
+    ("options", "message"), [({"catch_up": False}, "needs a schedule"), ({"schedule": "@daily", "catch_up": "no"}, "True or False")]
+)
+def test_the_decorator_checks_catch_up(options, message):
+    with pytest.raises(OptionError, match=message):
+        Queue().job(**options)
