@@ -79,6 +79,7 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
 
     parts_of(queue).registry.middleware = (Around(run), *parts_of(queue).registry.middleware)
     parts_of(queue).pusher.root.has_spans = True
+    queue.headers.tracers = (*queue.headers.tracers, add_trace)
 
 
 def _end_push(span: trace.Span, error: BaseException | None) -> None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of
+from sqlqueue._database import database_of, first_line
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.workflows import Batch, Chain, Workflow, starting, with_headers
@@ -24,7 +24,7 @@ from sqlqueue._producer.pusher import Pusher
 
 from .planning import PAUSED, Plan, Skip
 
-__all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips", "log_wait"]
+__all__ = ["RETRY_AFTER", "Firing", "LastRun", "describe_error", "fire", "log_error", "log_skips", "log_wait"]
 
 RETRY_AFTER = timedelta(seconds=30)
 UNFINISHED = "its last run had not finished"
@@ -156,6 +156,13 @@ def _push_jobs(
             firing.has_pushed = True
         else:
             firing.skip(time, KEY_TAKEN, holder)
+
+
+def describe_error(error: Exception) -> str:
+    """
+    Why a schedule cannot push, in one line. An error's notes say where it comes from, such as a header function.
+    """
+    return first_line(error) + "".join(f" ({note})" for note in getattr(error, "__notes__", ()))
 
 
 def log_skips(name: str, skips: Iterable[Skip]) -> None:

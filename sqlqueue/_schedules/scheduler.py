@@ -21,7 +21,7 @@ from sqlqueue.errors import LockTimeout
 
 from .declared import DeclaredSchedules
 from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, set_seen, write_notes
-from .firing import RETRY_AFTER, log_error, log_skips, log_wait
+from .firing import RETRY_AFTER, describe_error, log_error, log_skips, log_wait
 from .outlook import Outlook
 from .planning import Skip, is_waiting, plan
 from .rules import shown_rule
@@ -221,9 +221,9 @@ class Scheduler:
             if _is_conflict(error):  # the whole database is locked
                 raise
             # In an outage this write raises too, so the schedule is not blamed.
-            self._database.write(partial(note, error=first_line(error)))
+            self._database.write(partial(note, error=describe_error(error)))
             self._not_before[name] = moment + RETRY_AFTER
-            log_error(name, first_line(error))
+            log_error(name, describe_error(error))
 
     def _fire_stored(self, moment: datetime, only: Sequence[str] | None = None) -> int:
         """
@@ -250,7 +250,7 @@ class Scheduler:
                     log_wait(culprit)
                 return 1
             firings = []
-            errors = {culprit: first_line(error)}
+            errors = {culprit: describe_error(error)}
             database.change(record_error, culprit, errors[culprit], moment)
         for firing in firings:
             log_skips(firing.name, firing.skips)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -19,6 +19,7 @@ from sqlqueue._lifecycle.task_notices import NOTICE_NAMES, notice_of
 from sqlqueue._model.arguments.serialization import from_json, to_json
 from sqlqueue._model.arguments.task_payloads import StoredTask, task_entry, write_task
 from sqlqueue._model.deliveries.outcomes import Resent, Rewrite, Status
+from sqlqueue._model.jobs.headers import falling_back_on
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.options import PushOptions, check_shard_name, read_options
 from sqlqueue._model.jobs.tasks import Library, Task, may_shift_arguments
@@ -150,7 +151,8 @@ class Bridge:
         payload = write_task(task, self._parameters(name))
         if '"kwargs":' in payload and _carries_message(task) and registry.may_hold_secrets():
             payload = write_task(task, self._parameters(name), hides_arguments=True)
-        job = self._checked(name, payload, options, task.entry["id"])
+        with _passing_headers_on(task.entry["id"]):
+            job = self._checked(name, payload, options, task.entry["id"])
         if job.options.on_conflict == "replace":
             raise OptionError(
                 f'on_conflict: {name} is a task, where "replace" is not possible: '
@@ -211,7 +213,8 @@ class Bridge:
                 )
             job = replace(job, options=replace(job.options, shard=self.default_shard))
         try:
-            _patiently(job.enqueue_now, patience)
+            with _passing_headers_on():
+                _patiently(job.enqueue_now, patience)
         except LockTimeout as error:
             hint = "To let it join your transaction, use queue.joining(session)."
             error.add_note(f"That call was the send of {job.name}. {hint}")
@@ -220,6 +223,19 @@ class Bridge:
 
 def each_shard(queue: Queue) -> list[Queue]:
     return [queue.shard(name) for name in queue.shards] or [queue]
+
+
+def _passing_headers_on(id: str | None = None) -> AbstractContextManager[None]:
+    """
+    Keep a header function's error from losing a task's retry, or what its library sends after it.
+
+    Args:
+        id: the id of the task that is sent.
+    """
+    run = current_task()
+    if run is None or not (run.has_returned or run.id == id):
+        return nullcontext()
+    return falling_back_on(run.delivery.headers)
 
 
 def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:

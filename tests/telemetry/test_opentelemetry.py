@@ -136,3 +136,13 @@ def test_the_span_of_a_push_shows_whether_its_insert_has_failed(queue, engine, s
         ("push job", has_tables, not has_tables)
     }
     assert not any("s3cret" in span.to_json() for span in spans.get_finished_spans())
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("inject", [lambda carrier: 1 / 0, lambda carrier: carrier.update(baggage="x" * 9_000)], ids=["raises", "too long"])
+def test_tracing_stops_no_push_and_displaces_no_header(queue, monkeypatch, inject):
+    instrument(queue, tracer_provider=TracerProvider(shutdown_on_exit=False))
+    monkeypatch.setattr("opentelemetry.propagate.inject", inject)
+    queue.headers.fill(lambda name: {"tenant": "y" * 9_000})
+    queue.job(name="a")(lambda: None).enqueue_now()
+    assert list(queue.claim()[0].headers) == ["tenant"]

@@ -5,24 +5,26 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextvars import ContextVar
 from typing import TypeVar
 
 from sqlqueue._deprecated import HeadersNames
 from sqlqueue._model.runs.context import Layer
 from sqlqueue._model.telemetry import tracing
-from sqlqueue._model.telemetry.event_bus import complain, plain_function
+from sqlqueue._model.telemetry.event_bus import complain, name_of, plain_function
+from sqlqueue.errors import OptionError
 
 from .options import PushOptions
 
-__all__ = ["Headers", "destination"]
+__all__ = ["Headers", "destination", "falling_back_on"]
 
 Fill = Callable[[str], Mapping[str, str] | None]
 F = TypeVar("F", bound=Fill)
 
 destination: ContextVar[str] = ContextVar("sqlqueue_destination", default="")
 """The queue of the push whose headers are being filled. For tracing, as fill functions get only the job's name."""
+_fallback: ContextVar[Mapping[str, str] | None] = ContextVar("sqlqueue_fallback_headers", default=None)
 
 
 class Headers(HeadersNames):
@@ -50,6 +52,8 @@ class Headers(HeadersNames):
     def __init__(self, readers: list[Layer]) -> None:
         self._readers = readers
         self.functions: tuple[Fill, ...] = ()
+        self.tracers: tuple[Fill, ...] = ()
+        """Those of `functions` that only trace. No job depends on their headers, so they cannot stop a push."""
 
     def fill(self, function: F) -> F:
         """
@@ -58,8 +62,9 @@ class Headers(HeadersNames):
         `push_many` and `publish` call it once for all jobs that have the name and the options in common.
 
         It returns headers, or None. Those of a later function win over those of an earlier one. Those of the push
-        itself win over all. If the function raises, or does not return headers, that is logged and the push goes on
-        without them.
+        itself win over all. If the function raises, or returns anything else, the push raises and writes nothing.
+
+        Workers call it too when they push a schedule's job, so return None where there is no request.
         """
         self.functions = (*self.functions, plain_function(function, "headers.fill"))
         return function
@@ -67,21 +72,54 @@ class Headers(HeadersNames):
     def filled(self, name: str, given: Mapping[str, str] | None, queue: str = "") -> Mapping[str, str]:
         """
         The headers of a push: those of the registered functions and the tracer, merged with `given`.
+
+        Raises:
+            Exception: what a function has raised, with a note that names the function.
+            OptionError: a function has returned invalid headers.
         """
         destination.set(queue)
         own = given or {}
         headers = own
         for fill in self.functions:
+            if fill not in self.tracers:
+                headers = _filled_by(fill, name, headers, own)
+        for fill in self.tracers:  # last, so that they take no room from the others
             try:
-                more = fill(name)
-                if more is not None:
-                    headers = _checked({**headers, **_checked(more), **own})
+                headers = _checked({**(fill(name) or {}), **headers})
             except BaseException as error:  # telemetry must not stop a business transaction
-                complain("headers.fill", fill, error)
+                complain("tracing", fill, error)
         if tracing.tracer is not None:
             with contextlib.suppress(Exception):  # there may be too many headers already
                 headers = _checked(tracing.tracer.add_trace(headers))
         return headers
+
+
+@contextlib.contextmanager
+def falling_back_on(headers: Mapping[str, str]) -> Iterator[None]:
+    """
+    Inside the block, these headers stand in for those of a function that fails. For pushes that continue a running job.
+    """
+    token = _fallback.set(headers)
+    try:
+        yield
+    finally:
+        _fallback.reset(token)
+
+
+def _filled_by(fill: Fill, name: str, headers: Mapping[str, str], own: Mapping[str, str]) -> Mapping[str, str]:
+    try:
+        more = fill(name)
+        return headers if more is None else _checked({**headers, **_checked(more), **own})
+    except (Exception, SystemExit) as error:
+        if (fallback := _fallback.get()) is not None:
+            complain("headers.fill", fill, error)
+            return _checked({**fallback, **headers})
+        note = f"{type(error).__name__} in the header function {name_of(fill)}: let it return headers or None"
+        if isinstance(error, SystemExit):  # it would end the thread that serves all schedules
+            raise OptionError(note) from error
+        if note not in getattr(error, "__notes__", ()):
+            error.add_note(note)
+        raise
 
 
 def _checked(headers: object) -> Mapping[str, str]:

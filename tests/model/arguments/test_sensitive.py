@@ -237,7 +237,6 @@ def test_a_listener_that_raises_while_the_error_is_handled(queue: Queue, caplog:
     """Python adds what is being handled to what is raised meanwhile."""
     caplog.set_level(logging.DEBUG, "sqlqueue")
     queue.on(JobFailed)(lambda event: 1 / 0)
-    queue.headers.fill(lambda name: 1 / 0)  # type: ignore[type-var]
 
     @queue.job(name="login")
     def login(password: Annotated[str, Sensitive]) -> None: ...
@@ -251,7 +250,7 @@ def test_a_listener_that_raises_while_the_error_is_handled(queue: Queue, caplog:
         queue.fail(delivery, error)
         with queue.begin() as session:
             login.push(session, "again")
-    assert caplog.text.count("raised an exception, which is ignored") == 3
+    assert caplog.text.count("raised an exception, which is ignored") == 1
     assert "hunter2" not in caplog.text
 
 
@@ -371,10 +370,9 @@ def test_a_hook_of_headers_that_raises_what_it_was_given(queue: Queue, login: Jo
         raise ValueError(name)
 
     push_arguments = login.bind("hunter2", CARD, password="hunter2")
-    with queue.begin() as session:
+    with queue.begin() as session, pytest.raises(ValueError, match="header function") as raised:
         push_arguments.push(session)
-    assert "headers.fill" in caplog.text
-    assert "hunter2" not in caplog.text
+    assert "hunter2" not in f"{caplog.text} {raised.value!r} {raised.value.__notes__}"
 
 
 def test_a_job_without_sensitive_arguments_shows_what_it_raises(queue: Queue, observer: Engine) -> None:

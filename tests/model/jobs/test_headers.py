@@ -6,16 +6,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextvars import ContextVar
+from datetime import timedelta
 from typing import Any
 
 import pytest
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import ArgumentError, Job, JobContext, NotConfigured, Queue, RegistrationError, chain
+from sqlqueue import ArgumentError, Job, JobContext, NotConfigured, OptionError, Queue, RegistrationError, batch, chain
 from sqlqueue.events import JobProcessing, JobPushing
 from sqlqueue.relay import RedisStreams
-from tests.support.internals import from_json, registry_of
+from tests.support.cli import run
+from tests.support.internals import from_json, registry_of, scheduler_of
+from tests.support.schedules import store
 from tests.support.workers import jobs, push, work_off
 
 pytestmark = pytest.mark.any_database
@@ -89,36 +92,79 @@ def test_every_way_to_push_fills(queue: Queue, engine: Engine, observer: Engine,
     assert calls == ["look"] * 4  # many with the same options are one call
 
 
-@pytest.mark.parametrize(
-    "broken",
+BROKEN = pytest.mark.parametrize(
+    ("broken", "error"),
     [
-        lambda name: 1 / 0,
-        lambda name: exec("raise SystemExit(3)"),
-        lambda name: 5,
-        lambda name: {"a": 1},
-        lambda name: {"a": "x" * 20_000},
-        lambda name: {"a": "half \ud800"},
+        (lambda: 1 / 0, ZeroDivisionError),
+        (lambda: exec("raise SystemExit(3)"), OptionError),
+        (lambda: 5, OptionError),
+        (lambda: {"a": 1}, OptionError),
+        (lambda: {"a": "x" * 20_000}, OptionError),
+        (lambda: {"a": "half \ud800"}, OptionError),
     ],
     ids=["raises", "leaves", "no mapping", "no text", "too long", "no unicode"],
 )
-def test_a_fill_that_fails_is_logged_and_the_push_goes_on(
-    queue: Queue, observer: Engine, seen: list[dict[str, Any]], broken: Any, caplog: pytest.LogCaptureFixture
-) -> None:
-    queue.headers.fill(broken)
-    queue.headers.fill(lambda name: {"tenant": "a"})
-    push(queue, "look", headers={"own": "1"})
-    assert headers_of(observer, queue) == [{"tenant": "a", "own": "1"}]
-    assert "headers.fill, " in caplog.text
-    assert "which is ignored" in caplog.text
 
 
-def test_headers_that_are_too_long_together_do_without_the_function(
-    queue: Queue, observer: Engine, seen: list[dict[str, Any]], caplog: pytest.LogCaptureFixture
-) -> None:
+@BROKEN
+def test_a_push_raises_if_a_header_function_fails(queue: Queue, broken: Any, error: type[Exception]) -> None:
+    job = queue.job(name="a")(lambda: None)
+
+    @queue.headers.fill
+    def add_tenant(name: str) -> Any:
+        return broken()
+
+    with queue.begin() as session:
+        for write in (job.push, chain(job.bind(), job.bind()).push, lambda session: queue.push_many(session, [job.bind()])):
+            with pytest.raises(error, match=r"header function .*add_tenant"):
+                write(session)
+    assert queue.find() == []
+
+
+def test_a_push_raises_if_its_headers_are_too_long_together(queue: Queue, seen: list[dict[str, Any]]) -> None:
     queue.headers.fill(lambda name: {"a": "x" * 9_000})
-    push(queue, "look", headers={"own": "y" * 9_000})
-    assert headers_of(observer, queue) == [{"own": "y" * 9_000}]
-    assert "at most 16384" in caplog.text
+    with pytest.raises(OptionError, match="at most 16384"):
+        push(queue, "look", headers={"own": "y" * 9_000})
+
+
+@BROKEN
+@pytest.mark.parametrize("is_stored", [False, True], ids=["declared", "stored"])
+def test_a_schedule_keeps_its_due_time_while_a_header_function_fails(queue, database, caplog, *, broken, error, is_stored):
+    """S1, A3."""
+    failing = set()
+    queue.headers.fill(lambda name: {"tenant": "a"})
+
+    @queue.headers.fill
+    def add_region(name):
+        return broken() if name in failing else None
+
+    for name in ("bad", "good"):
+        job = queue.job(name=name)(lambda: None).bind()
+        store(queue, name, "@monthly", job) if is_stored else queue.schedule(name, "@monthly", job)
+    scheduler = scheduler_of(queue)
+    scheduler.run()
+    due = queue.schedules.get("bad").next_at
+    failing.add("bad")
+    scheduler.run(due)
+    assert [job.name for job in queue.find()] == ["good"]
+    assert queue.schedules.get("bad").next_at == due
+    assert "add_region" in caplog.text
+    assert "add_region" in run("doctor", "--url", database.url).output
+    failing.clear()
+    scheduler.run(due + timedelta(hours=1))
+    assert [job.name for job in queue.find()] == ["bad", "good"]
+
+
+def test_links_callbacks_and_on_failure_jobs_need_no_header_function_in_the_worker(queue: Queue, seen: list[dict[str, Any]]) -> None:
+    request: ContextVar[str] = ContextVar("request")
+    queue.headers.fill(lambda name: {"tenant": request.get()})
+    look = registry_of(queue).find("look")
+    fails = queue.job(name="fails", max_attempts=1, on_failure=look)(lambda: 1 / 0)
+    token = request.set("north")
+    batch([chain(look.bind(), look.bind()), fails.bind()], on_finish=look.bind()).enqueue_now()
+    request.reset(token)
+    work_off(queue)
+    assert [one["headers"]["tenant"] for one in seen] == ["north"] * 4
 
 
 def test_events_and_the_testing_kit_show_filled_headers(queue: Queue, seen: list[dict[str, Any]]) -> None:
