@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import base64
 import dataclasses
+from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -42,6 +44,7 @@ __all__ = ["TOMBSTONE", "Envelope", "payload_of"]
 
 MAX_TOPIC_BYTES = 255
 MAX_KEY_BYTES = 1024
+MASK = "*" * 10  # what pydantic writes for a secret
 
 
 class _Tombstone:
@@ -143,8 +146,49 @@ def _fields_of(value: Any) -> Any:
     if dataclasses.is_dataclass(value):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     with suppress(ValueError):  # pydantic's errors and warnings quote values
-        return value.model_dump(mode="json", by_alias=True, warnings=False)
+        written = value.model_dump(mode="json", by_alias=True, warnings=False)
+        _refuse_masked_secrets(value, written)
+        return written
     raise Misfit(f"is a {type_name(value)} that pydantic cannot write as JSON")
+
+
+def _refuse_masked_secrets(model: Any, written: Any) -> None:
+    """
+    Refuse a model if pydantic has written asterisks for a secret. A serializer may reveal one, or leave it out.
+    """
+    secrets = [(place, part) for place, part in _parts(model, MAX_LEVELS) if hasattr(type(part), "get_secret_value")]
+    texts = [part for _, part in _parts(written, MAX_LEVELS) if isinstance(part, str)] if secrets else []
+    for place, secret in secrets:
+        plain = secret.get_secret_value()
+        if plain and plain not in texts and (MASK in texts or str(secret) in texts):
+            misfit = Misfit(
+                "is a secret, which the broker would get as asterisks: "
+                "send its get_secret_value() in a plain field, or exclude the field"
+            )
+            misfit.place = place
+            raise misfit
+
+
+def _parts(value: Any, levels: int, place: str = "") -> Iterator[tuple[str, Any]]:
+    """
+    Yield what a model holds, down to its scalars, each with its path. The keys of a dict may be secret.
+    """
+    kind: Any = type(value)
+    inner: list[tuple[str, Any]] = []
+    if isinstance(value, dict):
+        inner = [(f"{{{index}}}", part) for index, pair in enumerate(value.items()) for part in pair]
+    elif isinstance(value, list | tuple | set | frozenset | deque):
+        inner = [(f"[{index}]", item) for index, item in enumerate(value)]
+    elif hasattr(kind, "model_fields"):
+        names = [name for name, field in kind.model_fields.items() if not field.exclude]
+        names += getattr(kind, "model_computed_fields", ())
+        inner = [(f".{name}", getattr(value, name, None)) for name in names] + [("", value.model_extra)]
+    elif dataclasses.is_dataclass(kind):
+        inner = [(f".{field.name}", getattr(value, field.name, None)) for field in dataclasses.fields(kind)]
+    else:
+        yield place, value
+    for step, part in inner if levels else ():
+        yield from _parts(part, levels - 1, place + step)
 
 
 @lru_cache(maxsize=256)

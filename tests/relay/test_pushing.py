@@ -305,3 +305,43 @@ def test_a_producer_needs_no_client_library_and_a_worker_names_the_extra(queue, 
     for extra in ("rabbitmq", "redis", "kafka", "sqs"):
         assert hint_for(extra) in ran.stderr
     assert [row["attempts"] for row in jobs(observer, queue)] == [0] * 4
+
+
+class Login(pydantic.BaseModel):
+    token: pydantic.SecretStr = pydantic.Field(alias="Token")
+
+
+class Logins(pydantic.BaseModel):
+    logins: list[Login] = []
+    keys: dict[str, pydantic.SecretBytes] = {}
+
+
+class Revealing(pydantic.BaseModel):
+    token: pydantic.SecretStr
+    unsent: pydantic.SecretStr = pydantic.Field(exclude=True)
+    rule: str = "*" * 10
+
+    @pydantic.field_serializer("token", when_used="json")
+    def reveal(self, token):
+        return token.get_secret_value()
+
+
+@pytest.mark.parametrize(
+    ("body", "place"),
+    [
+        (Login(Token="hunter2"), "body.token"),
+        ([Logins(logins=[Login(Token="hunter2")])], "body[0].logins[0].token"),
+        (Logins(keys={"hunter2": b"hunter2"}), "body.keys{0}"),
+    ],
+)
+def test_a_secret_that_the_broker_would_get_as_asterisks_is_refused(body, place):
+    with pytest.raises(ArgumentError) as raised:
+        Queue().relay("events", RedisStreams("redis://")).bind("logins", body)
+    assert str(raised.value).startswith(f"{place} is a secret")
+    assert "hunter2" not in str(raised.value)
+
+
+def test_a_secret_that_its_model_reveals_or_excludes_is_accepted():
+    message = Queue().relay("events", RedisStreams("redis://")).bind("logins", Revealing(token="hunter2", unsent="other"))
+    assert '"token":"hunter2"' in message.payload
+    assert "other" not in message.payload

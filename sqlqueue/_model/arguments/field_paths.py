@@ -11,7 +11,7 @@ from typing import Any
 
 from .annotations import is_typed_dict, parts_of
 
-__all__ = ["describe_changed", "describe_invalid"]
+__all__ = ["describe_changed", "describe_invalid", "describe_lost", "lost_fields"]
 
 MAX_FIELDS = 3
 SECRET_ADVICE = ": annotate a secret as Annotated[str, Sensitive], which can be restored"
@@ -44,9 +44,34 @@ def describe_changed(value: Any, restored: Any) -> str:
     advice = ""
     if hasattr(type(value), "get_secret_value"):
         advice = SECRET_ADVICE
+    elif lost_fields(type(value), type(restored)):
+        advice = f": it {describe_lost(type(value), type(restored))}"
     elif type(value) is type(restored) and value.__eq__(restored) is NotImplemented:
         advice = f": give the class {type(value).__name__} an __eq__, so that the copy can be compared"
     return f", in the field {path.removeprefix('.')}{advice}" if path else advice
+
+
+def lost_fields(kind: type, base: type) -> list[str]:
+    """
+    The fields that a dataclass or pydantic model adds to its base class. Empty if `base` is not one.
+    """
+    kept = _own_names(base)
+    return [name for name in _own_names(kind) if name not in kept] if issubclass(kind, base) else []
+
+
+def describe_lost(kind: type, base: type) -> str:
+    """
+    What a subclass would lose if it were stored as its base class, and the remedy.
+    """
+    lost = ", ".join(lost_fields(kind, base))
+    problem = f"is a {kind.__name__}, and would arrive as a {base.__name__} without {lost}"
+    return f"{problem}: name its class in the annotation, or convert it"
+
+
+def _own_names(kind: Any) -> list[str]:
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    return list(getattr(kind, "model_fields", ()))
 
 
 def _parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
@@ -56,6 +81,9 @@ def _parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
     if hasattr(type(restored), "model_fields") and isinstance(value, type(restored)):
         for name in type(restored).model_fields:
             yield f".{name}", getattr(value, name), getattr(restored, name)
+    elif isinstance(value, dict) and isinstance(restored, dict):
+        for index, (item, restored_item) in enumerate(zip(value.values(), restored.values(), strict=False)):
+            yield f"{{{index}}}", item, restored_item
     elif isinstance(value, list | tuple) and isinstance(restored, list | tuple):
         for index, (item, restored_item) in enumerate(zip(value, restored, strict=False)):
             yield f"[{index}]", item, restored_item

@@ -24,7 +24,8 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, mapped_co
 from starlette.datastructures import FormData
 from werkzeug.datastructures import CombinedMultiDict, ImmutableMultiDict
 
-from sqlqueue import ArgumentError, Queue, RegistrationError
+from sqlqueue import ArgumentError, JobContext, Queue, RegistrationError, SqlQueueError
+from tests.support.workers import work_off
 
 SECRET = "hunter2"
 NOON = datetime(2031, 1, 1, 12, tzinfo=UTC)
@@ -102,6 +103,18 @@ class CustomerWithPassword(Customer):
     password: str
 
 
+class RoundPrice(Price):
+    pass
+
+
+class Regular(Customer):
+    name: str = "Bob"
+
+
+class Basket(pydantic.BaseModel):
+    buyers: dict[str, Customer]
+
+
 def received(annotation: Any, value: Any) -> Any:
     """What a handler gets whose parameter is annotated so."""
     queue = Queue()
@@ -139,8 +152,8 @@ def received(annotation: Any, value: Any) -> Any:
         (timedelta, OtherTimedelta(seconds=90), timedelta(seconds=90)),
         (Decimal, OtherDecimal("1.10"), Decimal("1.10")),
         (UUID, OtherUUID(str(ORDER)), ORDER),
-        (Price, Discount(100, "SPRING"), Price(100)),
-        (Customer, CustomerWithPassword(name="Ann", password=SECRET), Customer(name="Ann")),
+        (Price, RoundPrice(100), Price(100)),
+        (Customer, Regular(name="Ann"), Customer(name="Ann")),
     ],
     ids=lambda value: getattr(type(value), "__name__", ""),
 )
@@ -170,6 +183,63 @@ def test_an_instance_of_a_subclass_is_refused_if_its_content_would_be_lost(annot
     with pytest.raises(ArgumentError, match=cause) as raised:
         received(annotation, value)
     assert SECRET not in str(raised.value)
+
+
+WITH_PASSWORD = CustomerWithPassword(name="Ann", password=SECRET)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "field"),
+    [
+        (Price, Discount(100, SECRET), "code"),
+        (Price | None, Discount(100, SECRET), "code"),
+        (list[Price], [Price(1), Discount(100, SECRET)], "code"),
+        (tuple[Price, ...], (Discount(100, SECRET),), "code"),
+        (Price | Customer, Discount(100, SECRET), "code"),
+        (Customer, WITH_PASSWORD, "password"),
+        (dict[str, Customer], {"a": WITH_PASSWORD}, "password"),
+        (Basket | Customer, WITH_PASSWORD, "password"),
+        (Basket, Basket(buyers={SECRET: WITH_PASSWORD}), "password"),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_a_subclass_with_fields_of_its_own_is_refused_for_its_base_class(annotation: Any, value: Any, field: str) -> None:
+    """P4."""
+    with pytest.raises(ArgumentError, match=f"without {field}: name its class in the annotation") as raised:
+        received(annotation, value)
+    assert SECRET not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "value", [Price(1), Discount(100, "SPRING"), Customer(name="Ann"), WITH_PASSWORD], ids=lambda value: type(value).__name__
+)
+def test_a_subclass_that_the_annotation_names_arrives_whole(value: Any) -> None:
+    assert received(Discount | Price | CustomerWithPassword | Customer, value) == value
+
+
+@pytest.mark.any_database
+def test_a_result_that_would_lose_a_field_repeats_no_work(queue: Queue) -> None:
+    charged = []
+
+    @queue.job(name="charge", keep=60)
+    def charge() -> Price:
+        charged.append(100)
+        return Discount(100, "SPRING")
+
+    @queue.job(name="saga")
+    def saga(context: JobContext) -> None:
+        context.step("charge", charge.function)
+
+    id = charge.enqueue_now().id
+    saga.enqueue_now()
+    work_off(queue)
+    with pytest.raises(SqlQueueError, match="without code"):
+        queue.result(id)
+    (failed,) = queue.failed.list()
+    assert (failed.name, failed.attempts, "without code" in failed.error_message) == ("saga", 1, True)
+    queue.failed.retry(id=failed.id)
+    work_off(queue)
+    assert charged == [100, 100]
 
 
 class RepeatingItems(dict):
