@@ -84,8 +84,8 @@ HOST = """
     with queue.begin() as session:
         waiting = note.options(queue=f"{name}-pushed")
         waiting.push(session, "now")
-        waiting.options(delay=1800, deadline=timedelta(minutes=30)).push(session, "later")
-        queue.push_many(session, [waiting.options(delay=1800, deadline=1800).bind("many")])
+        waiting.options(delay=1800, deadline=timedelta(minutes=60)).push(session, "later")
+        queue.push_many(session, [waiting.options(delay=1800, deadline=3600).bind("many")])
     queue.failed.retry(id=failed)
     logging.basicConfig(level=logging.INFO)
     sys.exit(Worker(queue, name, lease=lease, concurrency=8).run())
@@ -305,7 +305,7 @@ def test_times_of_a_push_are_the_database_s(story: Story) -> None:
         assert now["available_at"] == now["due_at"] == now["created_at"]
         for row in (later, many):
             assert SOON <= row["available_at"] - row["created_at"] <= SOON + MILLISECONDS
-            assert SOON <= row["deadline"] - row["created_at"] <= SOON + MILLISECONDS
+            assert 2 * SOON <= row["deadline"] - row["created_at"] <= 2 * SOON + MILLISECONDS
 
 
 def test_a_job_that_is_due_runs_and_one_that_is_not_waits(story: Story) -> None:

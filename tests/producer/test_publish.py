@@ -160,10 +160,12 @@ def test_without_subscribers_nothing_is_written_and_nothing_asked(queue: Queue, 
         number: int
 
     with statements(engine) as seen, Session(engine) as session, session.begin():
-        assert queue.publish(session, Unheard(1)) == 0
-        assert queue.publish(session, OrderPaidTwice(ORDER, PAID.amount, PAID.at)) == 0  # exactly the class counts
-        with pytest.raises(UnknownJob, match=r"nobody in this process subscribes to tests\.producer\.test_publish.*Unheard"):
-            queue.publish(session, Unheard(1), required=True)
+        assert queue.publish(session, Unheard(1), required=False) == 0
+        assert queue.publish(session, OrderPaidTwice(ORDER, PAID.amount, PAID.at), required=False) == 0  # exactly the class counts
+        with pytest.raises(
+            UnknownJob, match=r"nobody in this process subscribes to tests\.producer\.test_publish.*Unheard.*required=False"
+        ):
+            queue.publish(session, Unheard(1))
     assert seen == []
 
 
@@ -423,3 +425,11 @@ def test_a_drain_works_the_subscribers(queue: Queue, engine: Engine, handled: li
         queue.publish(session, PAID)
     queue.drain().assert_all_done()
     assert len(handled) == 2
+
+
+async def test_publish_async_refuses_an_event_without_subscribers() -> None:
+    queue = Queue()
+    with queue.fake():
+        with pytest.raises(UnknownJob, match="required=False"):
+            await queue.publish_async(AsyncSession(), PAID)
+        assert await queue.publish_async(AsyncSession(), PAID, required=False) == 0

@@ -13,10 +13,12 @@ from zoneinfo import ZoneInfo
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
+from sqlalchemy.orm import Session
 
 from sqlqueue import Job, OptionError, Queue
 from tests.support.internals import now, tables_of
 from tests.support.producers import only_job, statements
+from tests.support.schedules import store
 
 JobOfNumber = Job[[int], None]
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -59,11 +61,15 @@ def test_a_delay_counts_from_the_push_statement_and_is_a_floor(
             empty(observer, queue)
 
 
+TICK = timedelta(microseconds=1)
+DAY = timedelta(days=1)
+
+
 def test_many_jobs_have_the_same_times_as_one(engine: Engine, observer: Engine, queue: Queue, send_invoice: JobOfNumber) -> None:
     instant = datetime(2031, 5, 6, 7, 8, 9, 123456, tzinfo=timezone(timedelta(hours=-3)))
     with engine.connect() as connection:
         connection.execute(sa.select(tables_of(queue).jobs)).all()
-        for job in (send_invoice.options(delay=90, deadline=180.5), send_invoice.options(available_at=instant, deadline=instant)):
+        for job in (send_invoice.options(delay=90, deadline=180.5), send_invoice.options(available_at=instant, deadline=instant + TICK)):
             earliest = clock(observer)
             queue.push_many(connection, [job.bind(1)])
             connection.commit()
@@ -77,7 +83,8 @@ def test_many_jobs_have_the_same_times_as_one(engine: Engine, observer: Engine, 
             for column in ("due_at", "deadline"):
                 for row in (many, one):
                     wanted = {"due_at": timedelta(seconds=90), "deadline": timedelta(seconds=180.5)}[column]
-                    assert row[column] == instant if "123456" in str(row[column]) else row[column] - row["created_at"] >= wanted
+                    fixed = {"due_at": instant, "deadline": instant + TICK}[column]
+                    assert row[column] == fixed if ".12345" in str(row[column]) else row[column] - row["created_at"] >= wanted
 
 
 INSTANTS = [
@@ -102,13 +109,14 @@ def test_an_instant_is_stored_as_the_same_instant_and_orders_as_one(
     jobs = tables_of(queue).jobs.c
     with engine.begin() as connection:
         for number, instant in enumerate(INSTANTS):
-            send_invoice.options(available_at=instant, deadline=instant).push(connection, number)
-        queue.push_many(connection, [send_invoice.options(available_at=instant, deadline=instant).bind(99) for instant in INSTANTS])
+            send_invoice.options(available_at=instant, deadline=instant + DAY).push(connection, number)
+        queue.push_many(connection, [send_invoice.options(available_at=instant, deadline=instant + DAY).bind(99) for instant in INSTANTS])
     with observer.connect() as connection:
         stored = connection.execute(sa.select(jobs.due_at, jobs.available_at, jobs.deadline).order_by(jobs.id)).all()
         in_order = connection.scalars(sa.select(jobs.available_at).order_by(jobs.available_at)).all()
     expected = [instant.astimezone(UTC) for instant in INSTANTS] * 2
-    assert stored == [(instant, instant, instant) for instant in expected]
+    deadlines = [(instant + DAY).astimezone(UTC) for instant in INSTANTS] * 2
+    assert stored == list(zip(expected, expected, deadlines, strict=True))
     assert in_order == sorted(expected)
 
 
@@ -135,8 +143,8 @@ def test_the_time_zone_of_the_callers_session_does_not_matter(
             earliest = clock(observer)
             send_invoice.push(connection, 1)
             queue.push_many(connection, [send_invoice.bind(2)])
-            send_invoice.options(available_at=instant, deadline=instant).push(connection, 3)
-            queue.push_many(connection, [send_invoice.options(available_at=instant, deadline=instant).bind(4)])
+            send_invoice.options(available_at=instant, deadline=instant + TICK).push(connection, 3)
+            queue.push_many(connection, [send_invoice.options(available_at=instant, deadline=instant + TICK).bind(4)])
             connection.commit()
             connection.invalidate()
         latest = clock(observer)
@@ -145,7 +153,7 @@ def test_the_time_zone_of_the_callers_session_does_not_matter(
             rows = connection.execute(sa.select(tables_of(queue).jobs).order_by(jobs.id)).all()
         assert all(earliest <= row.created_at <= latest for row in rows)
         assert all(earliest <= row.available_at <= latest for row in rows[:2])
-        assert [(row.available_at, row.deadline) for row in rows[2:]] == [(instant, instant)] * 2
+        assert [(row.available_at, row.deadline) for row in rows[2:]] == [(instant, instant + TICK)] * 2
         assert [delivery.payload["number"] for delivery in queue.claim(limit=9)] == [1, 2]
         empty(observer, queue)
 
@@ -238,3 +246,48 @@ def test_without_a_deadline_or_headers_there_are_none(engine: Engine, observer: 
     assert (row["deadline"], row["headers"], row["unique_key"]) == (None, None, None)
     (delivery,) = queue.claim()
     assert (delivery.deadline, delivery.headers) == (None, {})
+
+
+IN_AN_HOUR = datetime.now(UTC) + timedelta(hours=1)
+TOMORROW = datetime.now(UTC) + timedelta(days=1)
+
+
+@pytest.mark.parametrize(
+    ("due", "deadline"),
+    [
+        ({"delay": 600}, 300),
+        ({"delay": 300}, 300),
+        ({"delay": timedelta(days=1)}, IN_AN_HOUR),
+        ({"available_at": TOMORROW}, 300),
+        ({"available_at": TOMORROW}, IN_AN_HOUR),
+    ],
+    ids=["durations", "equal", "fixed deadline", "fixed start", "both fixed"],
+)
+def test_a_job_that_is_not_due_before_its_deadline_is_refused(due: dict[str, Any], deadline: Any) -> None:
+    """P4."""
+    queue = Queue()
+    remind = queue.job(name="remind", deadline=deadline)(lambda: None)
+    with queue.fake() as pushed:
+        with pytest.raises(OptionError, match="the job would never run"):
+            remind.options(**due).enqueue_now()
+        with pytest.raises(OptionError, match="the job would never run"):
+            queue.push_named(Session(), "elsewhere", {}, deadline=deadline, **due)
+        remind.options(deadline=timedelta(days=2), **due).enqueue_now()
+    assert len(pushed) == 1
+
+
+def test_an_on_failure_job_that_would_never_run_is_refused_at_its_registration() -> None:
+    queue = Queue()
+    alert = queue.job(name="alert", delay=600, deadline=300)(lambda: None)
+    with pytest.raises(OptionError, match="the job would never run"):
+        queue.job(name="pay", on_failure=alert)(lambda: None)
+
+
+@pytest.mark.any_database
+def test_a_stored_schedule_whose_delay_outlasts_its_deadline_still_loads(queue: Queue, observer: Engine) -> None:
+    store(queue, "s", "@daily", queue.job(name="a", delay=60, deadline=300)(lambda: None).bind())
+    table = tables_of(queue).stored_schedules
+    with observer.begin() as connection:
+        connection.execute(sa.update(table).values(payload=sa.func.replace(table.c.payload, '"delay":60', '"delay":600')))
+        assert '"delay":600' in connection.scalars(sa.select(table.c.payload)).one()
+    assert queue.schedules.run("s").created

@@ -80,14 +80,14 @@ def test_a_predicate_sees_restored_arguments_defaults_and_options(send: Job[...,
     later = datetime.now(UTC) + timedelta(days=1)
     with shop.fake() as pushed:
         send.options(delay=timedelta(minutes=1), priority=7, unique="once", headers={"tenant": "a"}).push(None, ORDER, 2)  # type: ignore[arg-type]
-        send.options(available_at=later, deadline=90, unique=Key("x")).push(None, ORDER)  # type: ignore[arg-type]
+        send.options(available_at=later, deadline=90_000, unique=Key("x")).push(None, ORDER)  # type: ignore[arg-type]
     first = pushed.assert_pushed_once(
         send, lambda a: (a.order, a.copies, a.word, a.queue, a.delay, a.priority) == (ORDER, 2, None, "mail", 60, 7)
     )
     assert (first.name, first.queue, first.delay, first.available_at, first.priority) == ("orders.send", "mail", 60, None, 7)
     assert (first.max_attempts, first.unique, first.headers, first.deadline) == (3, "once", {"tenant": "a"}, None)
     second = pushed.assert_pushed_once("orders.send", lambda a: a.copies == 1 and a.available_at == later)
-    assert (second.delay, second.unique, second.deadline) == (0, Key("x"), 90)
+    assert (second.delay, second.unique, second.deadline) == (0, Key("x"), 90_000)
     assert dict(second.arguments) == {"order": ORDER, "copies": 1, "word": None}
     assert second.arguments["order"] == ORDER
     assert "order" in second.arguments

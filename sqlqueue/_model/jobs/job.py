@@ -55,7 +55,7 @@ class Routes(Protocol):
 
     routing: object
 
-    def push_options(self, name: str, given: PushOptions, /) -> PushOptions: ...
+    def push_options(self, name: str, given: PushOptions, /, *, may_expire: bool = False) -> PushOptions: ...
     def is_sensitive(self, name: str, /) -> bool: ...
     def unique_keys(self, name: str, payload: str, /) -> Spellings: ...
 
@@ -299,7 +299,8 @@ class Job(Generic[P, R_co]):
         """
         Bind this job as the `on_failure` of a failed job, with that job's arguments and headers. Workers call it.
         """
-        options = self._push_options()
+        # A fixed deadline may have come close since the registration, and an error here would hold up the failure.
+        options = self._pusher.registry.push_options(self.name, self._given, may_expire=True)
         inherited = without_own_headers(headers)
         inherited.pop(CHECKPOINT.name, None)
         headers = {**inherited, **(options.headers or {}), **FAILURE_OF.entry(id)}

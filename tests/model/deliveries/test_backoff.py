@@ -185,8 +185,11 @@ def test_logging_that_raises_loses_no_job() -> None:
         logging.getLogger("sqlqueue").removeFilter(raising)
 
 
-@pytest.mark.parametrize(("options", "warns"), [({"base": 3600}, True), ({"base": 900}, False), ({"base": 3600, "cap": 7200}, False)])
-def test_a_base_above_the_cap_is_warned_of(caplog, options, warns):
-    policy = Exponential(**options, jitter=0)
-    assert ("its cap of 900 s: give it a higher cap" in caplog.text) is warns
-    assert policy(1) == min(options["base"], policy.cap)
+def test_a_base_above_the_default_cap_is_refused():
+    with pytest.raises(OptionError, match="default cap of 900 s: give cap="):
+        Exponential(3600)
+
+
+@pytest.mark.parametrize(("options", "wait"), [({"base": 900}, 900), ({"base": 3600, "cap": 7200}, 3600), ({"cap": 2}, 2)])
+def test_a_base_up_to_the_default_cap_and_any_given_cap_are_accepted(options, wait):
+    assert Exponential(**options, jitter=0)(1) == wait
