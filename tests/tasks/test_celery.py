@@ -9,6 +9,7 @@ import math
 import sys
 import time
 from contextlib import ExitStack
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
@@ -533,3 +534,29 @@ def test_a_worker_leaves_a_level_that_the_application_has_given_celerys_loggers(
     with caplog.at_level(logging.DEBUG, name):
         work_off_in_threads(queue)
     assert levels == [logging.DEBUG]
+
+
+def test_a_countdown_may_outlast_expires(app, queue):
+    app.task(name="shop.add")(add).apply_async((1, 2), countdown=600, expires=300)
+    assert len(queue.find()) == 1
+
+
+def test_a_header_function_that_fails_in_the_worker_loses_no_retry_and_no_link(app, queue, caplog):
+    request = ContextVar("request")
+    queue.headers.fill(lambda name: {"tenant": request.get()})
+    tenants = []
+
+    @app.task(name="note", bind=True)
+    def note(self):
+        tenants.append(current_job().headers["tenant"])
+        if not self.request.retries:
+            raise self.retry(countdown=0)
+
+    with pytest.raises(LookupError, match="header function"):
+        note.delay()
+    token = request.set("north")
+    chain(note.si(), note.si()).delay()
+    request.reset(token)
+    queue.drain()
+    assert (tenants, queue.failed.count()) == (["north"] * 4, 0)
+    assert "headers.fill" in caplog.text
