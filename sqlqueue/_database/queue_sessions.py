@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import inspect
 import sys
-from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -15,8 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue._model.logs import log
-from sqlqueue.errors import NotConfigured, NotTransactional
+from sqlqueue.errors import NotConfigured, NotTransactional, OptionError
 
 from . import producer_engine
 from .connections import zope
@@ -30,11 +29,12 @@ from .schema import Tables
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
 
-__all__ = ["QueueSessions", "SessionFactory", "is_async_instance", "lack_of_database", "warn_of_async_function"]
+__all__ = ["QueueSessions", "SessionFactory", "is_async_instance", "lack_of_database", "refuse_async_function"]
 
 SessionFactory: TypeAlias = "Callable[[], Session] | Callable[[], AsyncSession]"
 
 NOT_CONFIGURED = "this queue has no database: give Queue(…) a URL or an engine, or call queue.configure(…)"
+ASYNC_FACTORIES = "give an async_sessionmaker, or a plain function that returns an AsyncSession"
 NOT_ASYNC = (
     "this queue cannot open async sessions on a synchronous Engine: "
     "give it an AsyncEngine, or session_factory=async_sessionmaker(…)"
@@ -233,7 +233,10 @@ class QueueSessions:
         made = factory.session_factory() if is_async_instance(factory, "async_scoped_session") else factory()
         if made is None:
             raise TypeError("session_factory must return a Session, got NoneType")
-        if is_async_instance(made) != is_async:
+        is_async_session = is_async_instance(made)
+        if not (is_async_session or isinstance(made, Session)):
+            _refuse_async_wrapper(made)
+        if is_async_session != is_async:
             return None
         # If the factory is a function, its engine is known only now.
         if self._silence is not None and self._silence.has_worker:
@@ -272,15 +275,30 @@ def is_async_instance(made: object, name: str = "AsyncSession") -> bool:
     return extension is not None and isinstance(made, getattr(extension, name))
 
 
-def warn_of_async_function(factory: SessionFactory | None) -> None:
+def refuse_async_function(factory: object) -> None:
     """
-    Warn of a `session_factory` that would have to be awaited. It is no error, as async handlers run without it.
+    Refuse a `session_factory` that would have to be awaited.
+
+    Raises:
+        OptionError: it is an async function, or a partial or callable object that calls one.
     """
-    if inspect.iscoroutinefunction(factory) or inspect.isasyncgenfunction(factory):
-        log.warning(
-            "session_factory is an async function, so async handlers do not use it, and other handlers fail: "
-            "give it an async_sessionmaker, or a plain function that returns an AsyncSession"
-        )
+    while isinstance(factory, partial):
+        factory = factory.func
+    for function in (factory, type(factory).__call__):
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise OptionError(f"session_factory cannot be an async function: {ASYNC_FACTORIES}")
+
+
+def _refuse_async_wrapper(made: object) -> None:
+    """
+    Refuse what only leads to an AsyncSession. Async handlers would take it for a plain session, and not use it.
+    """
+    is_async = isinstance(made, Awaitable | AsyncGenerator | AbstractAsyncContextManager)
+    is_factory = is_async_instance(made, "async_sessionmaker") or is_async_instance(made, "async_scoped_session")
+    if is_factory or (is_async and not isinstance(made, AbstractContextManager)):
+        if inspect.iscoroutine(made):
+            made.close()
+        raise OptionError(f"session_factory must return a session, got {type(made).__name__}: {ASYNC_FACTORIES}")
 
 
 def lack_of_database(shards: Collection[str]) -> NotConfigured:

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._database.queue_sessions import SessionFactory, warn_of_async_function
+from sqlqueue._database.queue_sessions import SessionFactory, refuse_async_function
 from sqlqueue._database.schema import build_tables
 from sqlqueue._deprecated import QueueNames
 from sqlqueue._model.arguments.encryption import Keyring
@@ -172,7 +172,7 @@ class Queue(
         )
         self._registry.lifespan = lifespan
         self._registry.keyring = Keyring(encryption_keys)
-        warn_of_async_function(session_factory)
+        refuse_async_function(session_factory)
         self._database = QueueDatabase(tables, session_factory)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
@@ -264,7 +264,7 @@ class Queue(
             OptionError: not the URL of a database that sqlqueue supports, or a malformed key.
         """
         check_current_session(current_session)
-        warn_of_async_function(session_factory)
+        refuse_async_function(session_factory)
         keyring = Keyring(encryption_keys) or self._registry.keyring
         if shards is None:
             self._database.configure(engine, session_factory=session_factory)

@@ -13,11 +13,13 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 from sqlalchemy import Engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, OptionError, Queue, RegistrationError, Release, Worker, current_job
 from sqlqueue.events import JobAttempted
@@ -589,12 +591,30 @@ async def yields_a_session():
     yield
 
 
-@pytest.mark.parametrize("factory", [returns_a_session, yields_a_session])
-@pytest.mark.parametrize("is_given_later", [False, True])
-def test_an_async_function_as_session_factory_gets_a_warning_with_the_remedy(engine, caplog, factory, is_given_later):
-    with Queue() if is_given_later else Queue(engine, session_factory=factory) as shop:
-        if is_given_later:
-            shop.configure(engine, session_factory=factory)
-    [warning] = caplog.messages
-    assert "async handlers do not use it" in warning
-    assert "async_sessionmaker" in warning
+class AsyncFactory:
+    async def __call__(self): ...
+
+
+@pytest.mark.parametrize(
+    "factory", [returns_a_session, yields_a_session, partial(returns_a_session), AsyncFactory(), partial(AsyncFactory())]
+)
+def test_an_async_function_is_refused_as_session_factory(factory):
+    with pytest.raises(OptionError, match="async_sessionmaker"):
+        Queue("sqlite://", session_factory=factory)
+    with pytest.raises(OptionError, match="async_sessionmaker"):
+        Queue().configure("sqlite://", session_factory=factory)
+
+
+@pytest.mark.parametrize("factory", [lambda: returns_a_session(), asynccontextmanager(yields_a_session), async_sessionmaker])
+def test_no_handler_runs_in_another_session_than_a_factory_meant_to_give(queue, database, factory):
+    sessions = []
+    with Queue(database.url, session_factory=factory) as shop:
+
+        @shop.job(name="a", max_attempts=1)
+        async def run(session: AsyncSession) -> None:
+            sessions.append(session)
+
+        queue.job(name="a", max_attempts=1)(lambda: None).enqueue_now()
+        work_off(shop)
+    assert sessions == []
+    assert "session_factory must return a session" in queue.failed.list()[0].error_message
