@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._database.schema import Query, Tables
 from sqlqueue._features.finished.statistics import JobStats, read_job_stats
 from sqlqueue._features.steps.children import parent_of
 from sqlqueue._model.arguments.json_codecs import JSON
@@ -174,11 +175,14 @@ class Reports:
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """
-        Wait until no job is left, even a running or delayed one. Returns False after `timeout`.
+        Wait until no job is left, even a running or delayed one, and no batch owes one. Returns False after `timeout`.
         """
-        any_job = sa.select(self._database.tables.jobs.c.id).where(*self._in_queue(queue)).limit(1)
+        tables = self._database.tables
+        any_job = sa.select(tables.jobs.c.id).where(*self._in_queue(queue))
+        # One statement, and so one snapshot: a fold in between would hide the callback from both parts.
+        has_work = sa.select(any_job.exists(), _batches_with_due_work(tables).exists())
         pauses = poll_intervals(seconds(timeout, "timeout"))
-        while self._database.read(lambda connection: connection.execute(any_job).first(), autocommit=True) is not None:
+        while any(self._database.read(lambda connection: connection.execute(has_work).one(), autocommit=True)):
             if (pause := next(pauses, None)) is None:
                 return False
             time.sleep(pause)
@@ -190,3 +194,17 @@ class Reports:
 
     def _in_queue(self, queue: str | None) -> list[sa.ColumnElement[bool]]:
         return [] if queue is None else [self._database.tables.jobs.c.queue == check_queue_name(queue)]
+
+
+def _batches_with_due_work(tables: Tables) -> Query:
+    """
+    The batches whose next fold may push a callback or a link, directly or through the batch around them.
+    """
+    batches = tables.batches.c
+    changes = tables.batch_changes.c
+    sums = (sa.func.sum(changes.pending).label("pending"), sa.func.sum(changes.failed).label("failed"))
+    unfolded = sa.select(changes.batch_id, *sums).group_by(changes.batch_id).subquery()
+    leads_on = sa.or_(*(batches[name].is_not(None) for name in ("on_success", "on_finish", "chain", "batch_id")))
+    ends = leads_on & (batches.pending + unfolded.c.pending == 0)
+    fails = batches.on_failure.is_not(None) & (batches.failed + unfolded.c.failed > 0)
+    return sa.select(batches.id).join(unfolded, unfolded.c.batch_id == batches.id).where(ends | fails)

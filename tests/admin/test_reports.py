@@ -6,14 +6,18 @@ from __future__ import annotations
 
 import threading
 from datetime import timedelta
+from typing import Any
+from unittest.mock import patch
 
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Queue, batch
+from sqlqueue import Queue, batch, chain
+from sqlqueue._consumer.repairs import Repairs
 from sqlqueue.errors import OptionError
 from tests.support.internals import database_of, own_database
 from tests.support.rows import PATIENCE, change, expire, jobs_in, keys_in, moment_of, put, put_each, put_key, statements_of
+from tests.support.workers import work_off
 
 
 def test_jobs_are_counted_by_what_they_wait_for(queue: Queue, observer: Engine) -> None:
@@ -153,6 +157,49 @@ def test_a_retried_job_is_cleared_like_any_other(queue: Queue, observer: Engine)
     put(observer, queue)
     queue.release(queue.claim()[0], error="no")
     assert queue.clear("default") == 1
+
+
+@pytest.mark.parametrize("follower", ["on_success", "on_finish", "on_failure", "link", "outer batch"])
+def test_waiting_for_an_empty_queue_includes_what_a_batch_has_yet_to_push(queue: Queue, follower: str) -> None:
+    """B2."""
+    member = queue.job(name="member", max_attempts=1)(lambda: 1 / (follower != "on_failure"))
+    last = queue.job(name="last")(lambda: None).bind()
+    if follower == "link":
+        work: Any = chain(batch([member.bind()]), last)
+    elif follower == "outer batch":
+        work = batch([batch([member.bind()])], on_finish=last)
+    else:
+        work = batch([member.bind()], **{follower: last})  # type: ignore[arg-type]
+    work.enqueue_now()
+    with patch.object(Repairs, "follow_up", return_value=False):  # as if the worker had died after the member's end
+        work_off(queue)
+    assert queue.find() == []
+    assert (queue.wait_empty(0), queue.wait_empty(0, queue="default")) == (False, False)
+    assert work_off(queue).counts == {"done": 1}
+    assert queue.wait_empty(0)
+
+
+def test_waiting_for_an_empty_queue_ignores_the_progress_of_a_batch_in_another_queue(queue: Queue) -> None:
+    member = queue.job(name="member", queue="other")(lambda: None).bind()
+    batch([member, member], on_finish=member).enqueue_now()
+    with queue.begin() as session:
+        assert queue.delete(session, queue.find()[0].id)
+    assert queue.wait_empty(0, queue="default")
+
+
+def test_a_worker_that_stops_when_empty_runs_a_callback_that_another_has_just_pushed(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    job = queue.job(name="a")(lambda: None).bind()
+    batch([job], on_finish=job).enqueue_now()
+    with queue.begin() as session:
+        assert queue.delete(session, queue.find()[0].id)
+    repair = Repairs.repair
+
+    def after_another_worker(self: Repairs, *stalls: Any) -> bool:
+        repair(self, *stalls)
+        return repair(self, *stalls)
+
+    monkeypatch.setattr(Repairs, "repair", after_another_worker)
+    assert work_off(queue).counts == {"done": 1}
 
 
 def test_waiting_for_an_empty_queue_ends_when_it_is_empty(queue: Queue, observer: Engine) -> None:

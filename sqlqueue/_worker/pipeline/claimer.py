@@ -208,5 +208,7 @@ class Claimer:
         """
         if not self._settler.is_idle or self._consumer.locked.keys:
             return False
+        if self._consumer.repairs.repair():  # first, or both reads could miss a callback that another worker pushes
+            return False
         due_in = self._consumer.source.due_in(self._settings.queues)
-        return (due_in is None or due_in > 0) and not self._consumer.repairs.repair()
+        return due_in is None or due_in > 0
