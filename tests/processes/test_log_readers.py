@@ -150,6 +150,31 @@ def test_a_reader_that_has_gone_fails_no_job(host, pipe, monkeypatch, options, u
     assert worker.stop(signal.SIGTERM) == 0
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+@pytest.mark.parametrize("options", ["", "--isolated", "--processes 1"])
+def test_a_full_disk_under_the_log_fails_no_job(host, monkeypatch, options, unbuffered):
+    """W3."""
+    monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
+    for _ in range(5):
+        host.push("print")
+    with open("/dev/full", "wb") as full:
+        worker = host.python("-B", "-m", "sqlqueue", "work", "--verbose", *options.split(), stdout=full, stderr=full)
+    eventually(lambda: not host.queue.find())
+    assert (host.queue.failed.count(), len(host.notes("print", 0))) == (0, 5)
+    assert worker.stop(signal.SIGTERM) == 0
+
+
+def test_a_full_pipe_that_does_not_block_fails_no_job(host, pipe):
+    os.set_blocking(pipe.streams["stdout"], False)
+    pipe.fill()
+    host.push("print")
+    worker = host.python("-B", "-m", "sqlqueue", "work", **pipe.streams)
+    eventually(lambda: not host.queue.find())
+    assert (host.queue.failed.count(), len(host.notes("print", 0))) == (0, 1)
+    assert worker.stop(signal.SIGTERM) == 0
+
+
 @pytest.mark.parametrize("options", ["", "--log-format json", "--processes 1"])
 def test_failures_are_logged_after_a_job_has_run_alembic(host, options):
     host.push("migrate", {"settings": str(files("alembic") / "templates/generic/alembic.ini.mako")})

@@ -83,6 +83,13 @@ def speak() -> None:
     note("speak")
 
 
+@queue.job(name="print", max_attempts=1)
+def print_lines() -> None:
+    print("to the log" * 10_000, flush=True)
+    print("to the log", file=sys.stderr, flush=True)
+    note("print")
+
+
 @queue.job(name="migrate")
 def migrate(settings: str) -> None:
     logging.config.fileConfig(settings)
