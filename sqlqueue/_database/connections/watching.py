@@ -21,6 +21,7 @@ from sqlalchemy.util import greenlet_spawn
 
 from sqlqueue._database.dialects.poolers import POOLED
 from sqlqueue._database.dialects.server_sessions import mark_session
+from sqlqueue._database.dialects.server_timeouts import TIMER
 from sqlqueue._database.dialects.urls import database_of, has_server
 from sqlqueue._database.errors import first_line
 from sqlqueue._database.patches.checkouts import wrap_checkouts
@@ -183,17 +184,23 @@ def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any
         if run is None or run.host.worker is None:
             return method(*args, **options)
         wait = PendingIO(watch, args[0], math.inf, asyncio.get_running_loop() if dialect.is_async else None)
+        timer = None
         if name in EXECUTING:
-            context = options.get("context", args[-1])
-            wait.connection = getattr(getattr(context, "root_connection", None), "connection", None)
+            connection = getattr(options.get("context", args[-1]), "root_connection", None)
+            wait.connection = getattr(connection, "connection", None)
+            if (timer := getattr(connection, TIMER, None)) is not None:
+                timer.note_statement()
         elif name in QUICK:
             wait.connection = SimpleNamespace(dbapi_connection=args[0], info={})
             wait.deadline = DEADLINE
         try:
             watch.add(wait)
-            return method(*args, **options)
+            result = method(*args, **options)
         finally:
             watch.waits.pop(wait, None)
+        if timer is not None:
+            timer.note_answer()
+        return result
 
     return call
 

@@ -14,6 +14,8 @@ from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 from sqlqueue._database.errors import ErrorKind, is_failover, kind_of, note_failed_connect
 from sqlqueue._database.patches.listeners import listen_once
 
+from .server_timeouts import TIMER
+
 __all__ = ["disconnect_during", "failover_during", "follow_failovers"]
 
 _refusals: WeakSet[Transaction] = WeakSet()
@@ -51,6 +53,8 @@ def _note_disconnect(context: ExceptionContext) -> None:
         is_lost = kind_of(error) is ErrorKind.LOST
     if is_lost and transaction is not None:
         _disconnects.add(transaction)
+        if (timer := getattr(context.connection, TIMER, None)) is not None:
+            timer.note_loss(context.original_exception)
 
 
 def _disconnect_after_failover(context: ExceptionContext) -> None:
