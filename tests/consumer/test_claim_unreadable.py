@@ -14,7 +14,9 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 
-from sqlqueue import Queue
+from sqlqueue import Fixed, Queue, batch
+from sqlqueue.events import Event
+from tests.support.cli import run
 from tests.support.internals import tables_of
 from tests.support.rows import jobs_in, put, put_key
 from tests.support.workers import push, work_off
@@ -142,6 +144,56 @@ def test_values_of_another_type_stop_nobody(queue: Queue, observer: Engine, spoi
     assert work_off(queue).counts["done"] >= len(good)
     assert jobs_in(observer, queue).keys() <= set(bad)
     queue.stats(), queue.stats(limit=5), queue.failed.list()
+
+
+ODD_VALUES = ["date('now', '-1 day')", "'2020-01-01T00:00:00Z'", "'0001-01-01 00:00:00+14:00'", "''", "'[]'", "-1", "9e999", "x'ff00'"]
+
+
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("column", [column.name for column in tables_of(Queue()).jobs.c if column.name != "id"])
+def test_no_value_ends_a_worker_or_a_report(queue: Queue, observer: Engine, database: Any, spoil: Any, column: str) -> None:
+    """C6."""
+    ran: list[int] = []
+    queue.on(Event)(lambda event: None)
+    queue.job(name="good")(lambda: ran.append(1))
+    queue.job(name="kept", keep=60)(lambda: None)
+    queue.job(name="raises", max_attempts=2, backoff=Fixed(0))(lambda: 1 / 0)
+    for value in ODD_VALUES:
+        for id in push(queue, "kept") + push(queue, "raises"):
+            spoil(id, column, value)
+    push(queue, "good")
+    for _ in range(2):
+        for command in (["status"], ["jobs", "list"], ["failed", "list"]):
+            assert run(*command, "--url", database.url).exit_code == 0
+        assert "Traceback" not in run("doctor", "--url", database.url).output
+        work_off(queue)
+    assert ran == [1]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("table", ["batches", "batch_changes"])
+def test_a_batch_id_that_is_no_number_ends_no_worker(queue: Queue, observer: Engine, table: str) -> None:
+    """A3."""
+    job = queue.job(name="noop")(lambda: None).bind()
+    for _ in range(2):
+        batch([job, job], on_finish=job).enqueue_now()
+        with queue.begin() as session:
+            assert queue.delete(session, queue.find()[0].id)
+    with observer.begin() as connection:
+        name = getattr(tables_of(queue), table).name
+        assert connection.exec_driver_sql(f"UPDATE {name} SET batch_id = 'abc' WHERE id = 1").rowcount == 1
+    assert work_off(queue).counts["done"] >= 3
+
+
+@pytest.mark.databases("sqlite")
+def test_a_job_whose_due_time_is_a_bare_date_runs(queue: Queue, spoil: Any) -> None:
+    """P6, C6."""
+    queue.job(name="noop")(lambda: None)
+    (id,) = push(queue, "noop")
+    for column in ("due_at", "available_at"):
+        spoil(id, column, "date('now')")
+    assert work_off(queue).counts == {"done": 1}
 
 
 @pytest.mark.databases("sqlite")

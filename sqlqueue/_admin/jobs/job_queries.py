@@ -135,7 +135,7 @@ def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list
     lanes: dict[str, list[QueueStats]] = {}
     for lane in find_lanes(connection, tables, ()):
         lanes.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
-    found = [_add_up(queue, lanes[queue], limit) for queue in sorted(lanes)]
+    found = [_add_up(queue, lanes[queue], limit) for queue in sorted(lanes, key=str)]  # SQLite allows a blob
     return [stats for stats in found if stats.total]
 
 

@@ -79,7 +79,7 @@ def unfolded_batches(connection: sa.Connection, tables: Tables) -> dict[int, int
     """
     changes = tables.batch_changes.c
     query = sa.select(changes.batch_id, sa.func.min(changes.id)).group_by(changes.batch_id)
-    return {row[0]: row[1] for row in connection.execute(query)}
+    return {row[0]: row[1] for row in connection.execute(query) if type(row[0]) is int}  # SQLite allows any type
 
 
 def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
@@ -115,7 +115,7 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
     continues = succeeds and batch.chain is not None  # then the next link is still the same member of the parent
     if continues:
         following.append((unpack(batch.chain), batch.batch_id))
-    if batch.batch_id is None or batch.succeeded_at is not None:
+    if type(batch.batch_id) is not int or batch.succeeded_at is not None:
         return Folded(following, finished_name=batch.name if is_finished else "")
     before = _counted_as(batch)
     if continues or not is_finished:

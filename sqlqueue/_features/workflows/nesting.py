@@ -79,7 +79,8 @@ def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]
         query = _reading(tables, database_of(connection.dialect), recursive=bool(found))  # most batches have no parent
         found |= {row.id: row for row in read_by_keys(connection, query, level)}
         asked |= level
-        level = {row.batch_id for row in found.values() if row.batch_id is not None} - found.keys() - asked
+        parents = {row.batch_id for row in found.values() if type(row.batch_id) is int}  # SQLite allows any type
+        level = parents - found.keys() - asked
     return dict(sorted(found.items()))
 
 

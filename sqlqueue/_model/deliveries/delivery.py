@@ -7,7 +7,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from .findings import NO_FINDINGS, Findings
@@ -164,9 +164,10 @@ class Delivery:
         For how many seconds it had been due when it was claimed.
         """
         try:
-            due = self.due if isinstance(self.due, datetime) else datetime.fromisoformat(f"{self.due}+00:00")
+            due = self.due if isinstance(self.due, datetime) else datetime.fromisoformat(str(self.due))
         except ValueError:  # a damaged row
             return 0.0
+        due = due.replace(tzinfo=UTC) if due.tzinfo is None else due
         return max((self.lease_until - due).total_seconds() - self.lease_seconds, 0.0)
 
     @property
