@@ -92,6 +92,11 @@ class DeclaredSchedules:
                     f"two schedules are named {schedule.name}: "
                     f"{rules.shown_rule(known.rule.text)}, and {rules.shown_rule(schedule.rule.text)}"
                 )
+            if known is not None and _calls_of(known) != _calls_of(schedule):
+                raise RegistrationError(
+                    f"two schedules are named {schedule.name}, and differ in their jobs or arguments: "
+                    "give each its own name"
+                )
             self._all[schedule.name] = schedule
         if known is None and may_be_late and self._is_late():
             warn(
@@ -121,3 +126,12 @@ class DeclaredSchedules:
         if self._has_worker.is_set():
             return False
         return self._pusher.has_pushed or threading.current_thread() is not threading.main_thread()
+
+
+def _calls_of(schedule: values.Schedule) -> list[tuple[str, str]] | None:
+    """
+    The names and payloads of a schedule's jobs. They are the same if its module is only loaded again.
+    """
+    with suppress(Exception):  # reported when it is due
+        return [(job.name, job.payload) for job in jobs_in(schedule.work())]
+    return None

@@ -112,6 +112,16 @@ def test_what_a_schedule_cannot_be(queue: Queue) -> None:
         queue.schedule("s", "0 4 * * *", job.bind())
 
 
+def test_a_schedule_does_not_replace_another_of_its_name() -> None:
+    queue = Queue()
+    send, other = (queue.job(name=name)(lambda country: None) for name in ("send", "other"))
+    for _ in range(2):
+        queue.schedule("offers", "@daily", send.bind("de"))
+    for work in (send.bind("fr"), other.bind("de")):
+        with pytest.raises(RegistrationError, match="give each its own name"):
+            queue.schedule("offers", "@daily", work)
+
+
 def test_the_next_time_is_always_later() -> None:
     """Also in the hour that comes twice, where a local time may look like an earlier one."""
     rules = ("30 2 * * *", "*/20 * * * *", "0,58 2 * * *", "15 * * * *")
