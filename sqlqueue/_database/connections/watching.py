@@ -9,6 +9,7 @@ import math
 import os
 import secrets
 import threading
+import time
 from collections.abc import Callable
 from functools import partial, wraps
 from types import SimpleNamespace
@@ -189,7 +190,7 @@ def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any
             connection = getattr(options.get("context", args[-1]), "root_connection", None)
             wait.connection = getattr(connection, "connection", None)
             if (timer := getattr(connection, TIMER, None)) is not None:
-                timer.note_statement()
+                timer.sent = time.monotonic()
         elif name in QUICK:
             wait.connection = SimpleNamespace(dbapi_connection=args[0], info={})
             wait.deadline = DEADLINE
@@ -199,7 +200,9 @@ def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any
         finally:
             watch.waits.pop(wait, None)
         if timer is not None:
-            timer.note_answer()
+            timer.began = timer.began or timer.sent
+            timer.sent = None
+            timer.answered = time.monotonic()
         return result
 
     return call

@@ -37,33 +37,24 @@ MYSQL_LIMITS = (
 
 class TransactionTimer:
     """
-    Times the transaction that a connection is about to begin.
+    Times the transaction that a connection is about to begin. `watch_jobs` sets the times of its statements.
     """
 
-    __slots__ = ("_age", "_began", "_engine", "_has_timeout_code", "_idle_since", "_is_lost", "_pause", "_sent")
+    __slots__ = ("_age", "_engine", "_has_timeout_code", "_is_lost", "_pause", "answered", "began", "sent")
 
     def __init__(self, connection: sa.Connection) -> None:
-        self._engine = connection.engine
-        self._idle_since: float | None = time.monotonic()
-        """None while a statement runs."""
-        self._began: float | None = None
+        self.began: float | None = None
         """When the first statement was sent, once it has been answered."""
-        self._sent = 0.0
-        self._pause = 0.0
-        """For how long the connection was idle before the latest statement."""
+        self.sent: float | None = None
+        """When the running statement was sent."""
+        self.answered = time.monotonic()
+        """When the latest statement was answered."""
+        self._engine = connection.engine
         self._age = 0.0
+        self._pause = 0.0
         self._is_lost = False
         self._has_timeout_code = False
         setattr(connection, TIMER, self)
-
-    def note_statement(self) -> None:
-        self._sent = time.monotonic()
-        self._pause = 0.0 if self._idle_since is None else self._sent - self._idle_since
-        self._idle_since = None
-
-    def note_answer(self) -> None:
-        self._idle_since = time.monotonic()
-        self._began = self._began or self._sent
 
     def note_loss(self, error: BaseException) -> None:
         """
@@ -74,9 +65,8 @@ class TransactionTimer:
         now = time.monotonic()
         self._is_lost = True
         self._has_timeout_code = error_codes(error)[1] in TIMEOUT_STATES
-        self._age = now - (self._began or self._sent or now)
-        if self._idle_since is not None:  # a COMMIT, for example
-            self._pause = now - self._idle_since
+        self._age = now - (self.began or self.sent or now)
+        self._pause = (self.sent or now) - self.answered
 
     def has_outlasted_limit(self) -> bool:
         """
@@ -87,7 +77,7 @@ class TransactionTimer:
         limits = self._read_limits()
         if self._age >= limits.pop(WHOLE, math.inf):
             return True
-        has_begun = self._began is not None
+        has_begun = self.began is not None
         applying = limits.keys() - {IDLE_SESSION} if has_begun else limits.keys() & {IDLE_SESSION, IDLE_ANYWHERE}
         return any(self._pause >= limits[name] for name in applying)
 
