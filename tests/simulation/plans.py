@@ -123,8 +123,8 @@ class Planner:
             queue=pick("lanes", QUEUES),
             priority=pick("lanes", (0, 0, 5)),
             max_attempts=self.random.choice((1, 2, 2, 3)),
-            delay=pick("delays", (0, 0, 0, 1, 2)),
-            deadline=pick("deadlines", (None, None, 0.5, 2.5)),  # never on the hour, where real time would decide
+            delay=(delay := pick("delays", (0, 0, 0, 1, 2))),
+            deadline=pick("deadlines", (None, None, delay + 0.5, 2.5)),  # never on the hour, where real time would decide
             ordered_by=pick("ordered", (None, "x", "x", "x", "y")),
             unique=unique,
             until_started=unique is not None and self.random.random() < 0.3,

@@ -292,7 +292,7 @@ def test_uneven_due_times_keep_their_distances(queue, clock, schedule, seen):
 
 @pytest.mark.parametrize("schedule", ["stored", "declared"], indirect=True)
 def test_a_worker_skips_what_it_is_too_late_for_and_the_skip_ages(queue, clock, schedule, seen):
-    look = schedule(f"0 {far_hour()} * * *")
+    look = schedule(f"0 {far_hour()} * * *", catch_up=False)
     clock.advance(until_due(queue) + 25 * HOUR)
     look()
     clock.advance(hours=2)

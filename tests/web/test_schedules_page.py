@@ -16,7 +16,9 @@ def reports(queue):
     report = queue.job(name="shop.jobs.report")(lambda customer: None)
     with queue.begin() as session:
         for number in range(51):
-            queue.schedules.set(session, f"report:{number:02}", "0 9 * * mon", report.bind("secret"), timezone="America/New_York")
+            queue.schedules.set(
+                session, f"report:{number:02}", "0 9 * * mon", report.bind("secret"), timezone="America/New_York", catch_up=False
+            )
     look(queue)
 
 

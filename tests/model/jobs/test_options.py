@@ -325,14 +325,14 @@ def test_a_push_without_options_has_the_defaults(engine: Engine, observer: Engin
 
 def test_the_row_says_what_the_options_said(engine: Engine, observer: Engine, queue: Queue) -> None:
     job = queue.job(name="a")(_nothing).options(queue="mail", priority=-100, max_attempts=1_000_000, available_at=INSTANT)
-    job = job.options(deadline=INSTANT, headers={"trace": "\N{GRINNING FACE}", "": ""}, unique="one")
+    job = job.options(deadline=INSTANT + timedelta(days=1), headers={"trace": "\N{GRINNING FACE}", "": ""}, unique="one")
     with engine.connect() as connection:
         for push in (lambda: job.push(connection), lambda: queue.push_many(connection, [job.options(unique=False).bind()])):
             push()
             connection.commit()
             row = only_job(observer, queue)
             assert (row["queue"], row["priority"], row["max_attempts"]) == ("mail", -100, 1_000_000)
-            assert (row["due_at"], row["available_at"], row["deadline"]) == (INSTANT, INSTANT, INSTANT)
+            assert (row["due_at"], row["available_at"], row["deadline"]) == (INSTANT, INSTANT, INSTANT + timedelta(days=1))
             queue.clear("mail")
 
 
