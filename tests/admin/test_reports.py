@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import threading
 from datetime import timedelta
+from itertools import count
 from typing import Any
 from unittest.mock import patch
 
@@ -193,10 +194,12 @@ def test_a_worker_that_stops_when_empty_runs_a_callback_that_another_has_just_pu
     with queue.begin() as session:
         assert queue.delete(session, queue.find()[0].id)
     repair = Repairs.repair
+    calls = count()
 
     def after_another_worker(self: Repairs, *stalls: Any) -> bool:
-        repair(self, *stalls)
-        return repair(self, *stalls)
+        if next(calls):  # the worker's first repair comes before its claims
+            repair(self, *stalls)
+        return False
 
     monkeypatch.setattr(Repairs, "repair", after_another_worker)
     assert work_off(queue).counts == {"done": 1}

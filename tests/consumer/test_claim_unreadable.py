@@ -176,14 +176,14 @@ def test_no_value_ends_a_worker_or_a_report(queue: Queue, observer: Engine, data
 def test_a_batch_id_that_is_no_number_ends_no_worker(queue: Queue, observer: Engine, table: str) -> None:
     """A3."""
     job = queue.job(name="noop")(lambda: None).bind()
-    for _ in range(2):
-        batch([job, job], on_finish=job).enqueue_now()
+    for size in (2, 1):
+        batch([job] * size, on_finish=job).enqueue_now()
         with queue.begin() as session:
             assert queue.delete(session, queue.find()[0].id)
     with observer.begin() as connection:
         name = getattr(tables_of(queue), table).name
         assert connection.exec_driver_sql(f"UPDATE {name} SET batch_id = 'abc' WHERE id = 1").rowcount == 1
-    assert work_off(queue).counts["done"] >= 3
+    assert work_off(queue).counts["done"] == {"batches": 3, "batch_changes": 2}[table]
 
 
 @pytest.mark.databases("sqlite")

@@ -165,7 +165,8 @@ def test_a_full_disk_under_the_log_fails_no_job(host, monkeypatch, options, unbu
     assert worker.stop(signal.SIGTERM) == 0
 
 
-def test_a_full_pipe_that_does_not_block_fails_no_job(host, pipe):
+def test_a_full_pipe_that_does_not_block_fails_no_job(host, pipe, monkeypatch):
+    monkeypatch.setenv("PYTHONUNBUFFERED", "")
     os.set_blocking(pipe.streams["stdout"], False)
     pipe.fill()
     host.push("print")
