@@ -159,7 +159,7 @@ def test_the_schedules_are_listed_triggered_and_caught_up(shop: Any, directory: 
 
     Clock(shop.queue).advance(days=2)
     run("work", "--stop-when-empty", "--app", "jobs:queue")
-    assert fired.count("offers-fr") == 1
+    assert fired.count("offers-de") == 1
 
 
 @pytest.mark.parametrize(

@@ -20,9 +20,9 @@ from sqlalchemy import event
 from sqlalchemy.pool import ConnectionPoolEntry
 from sqlalchemy.util import greenlet_spawn
 
+from sqlqueue._database.dialects.failover import TIMER
 from sqlqueue._database.dialects.poolers import POOLED
 from sqlqueue._database.dialects.server_sessions import mark_session
-from sqlqueue._database.dialects.server_timeouts import TIMER
 from sqlqueue._database.dialects.urls import database_of, has_server
 from sqlqueue._database.errors import first_line
 from sqlqueue._database.patches.checkouts import wrap_checkouts

@@ -14,9 +14,10 @@ from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 from sqlqueue._database.errors import ErrorKind, is_failover, kind_of, note_failed_connect
 from sqlqueue._database.patches.listeners import listen_once
 
-from .server_timeouts import TIMER
+__all__ = ["TIMER", "disconnect_during", "failover_during", "follow_failovers"]
 
-__all__ = ["disconnect_during", "failover_during", "follow_failovers"]
+TIMER = "sqlqueue_timer"
+"""The attribute of a handler's `Connection` that holds its `TransactionTimer`."""
 
 _refusals: WeakSet[Transaction] = WeakSet()
 _disconnects: WeakSet[Transaction] = WeakSet()

@@ -15,10 +15,10 @@ import sqlalchemy as sa
 
 from sqlqueue._database.errors import error_codes
 
-__all__ = ["TIMER", "TransactionTimer"]
+from .failover import TIMER
 
-TIMER = "sqlqueue_timer"
-"""The attribute of a `Connection` that holds the timer of its transaction."""
+__all__ = ["TransactionTimer"]
+
 TIMEOUT_STATES = ("25P03", "25P04")
 MIN_LIMIT = 0.1  # seconds. The limits are not read for a transaction that was shorter
 WHOLE = "transaction_timeout"
