@@ -3,6 +3,7 @@ A lock that one schedule meets holds up no other, and costs no due time.
 """
 
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 import sqlalchemy as sa
@@ -28,7 +29,8 @@ def plain(queue):
 
 @pytest.fixture(params=["stored", "declared"])
 def add(request, queue):
-    return queue.schedule if request.param == "declared" else lambda *what, **options: store(queue, *what, **options)
+    """Without `catch_up`, so that only the wait for a lock can make a late run."""
+    return partial(queue.schedule if request.param == "declared" else partial(store, queue), catch_up=False)
 
 
 @contextmanager
@@ -92,7 +94,7 @@ def test_one_waiting_schedule_among_many_costs_few_tries(queue, engine, observer
 
 
 def test_a_wait_does_not_revive_a_time_that_all_workers_have_missed_since(queue, engine, observer, single):
-    store(queue, "a", "@daily", single.bind(1))
+    store(queue, "a", "@daily", single.bind(1), catch_up=False)
     with pushing(queue, engine, single.bind(1)):
         look(queue)
     look(queue, hours=5)
