@@ -9,6 +9,7 @@ import math
 import os
 import secrets
 import threading
+import time
 from collections.abc import Callable
 from functools import partial, wraps
 from types import SimpleNamespace
@@ -19,6 +20,7 @@ from sqlalchemy import event
 from sqlalchemy.pool import ConnectionPoolEntry
 from sqlalchemy.util import greenlet_spawn
 
+from sqlqueue._database.dialects.failover import TIMER
 from sqlqueue._database.dialects.poolers import POOLED
 from sqlqueue._database.dialects.server_sessions import mark_session
 from sqlqueue._database.dialects.urls import database_of, has_server
@@ -183,17 +185,25 @@ def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any
         if run is None or run.host.worker is None:
             return method(*args, **options)
         wait = PendingIO(watch, args[0], math.inf, asyncio.get_running_loop() if dialect.is_async else None)
+        timer = None
         if name in EXECUTING:
-            context = options.get("context", args[-1])
-            wait.connection = getattr(getattr(context, "root_connection", None), "connection", None)
+            connection = getattr(options.get("context", args[-1]), "root_connection", None)
+            wait.connection = getattr(connection, "connection", None)
+            if (timer := getattr(connection, TIMER, None)) is not None:
+                timer.sent = time.monotonic()
         elif name in QUICK:
             wait.connection = SimpleNamespace(dbapi_connection=args[0], info={})
             wait.deadline = DEADLINE
         try:
             watch.add(wait)
-            return method(*args, **options)
+            result = method(*args, **options)
         finally:
             watch.waits.pop(wait, None)
+        if timer is not None:
+            timer.began = timer.began or timer.sent
+            timer.sent = None
+            timer.answered = time.monotonic()
+        return result
 
     return call
 

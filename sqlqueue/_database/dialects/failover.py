@@ -14,7 +14,10 @@ from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 from sqlqueue._database.errors import ErrorKind, is_failover, kind_of, note_failed_connect
 from sqlqueue._database.patches.listeners import listen_once
 
-__all__ = ["disconnect_during", "failover_during", "follow_failovers"]
+__all__ = ["TIMER", "disconnect_during", "failover_during", "follow_failovers"]
+
+TIMER = "sqlqueue_timer"
+"""The attribute of a handler's `Connection` that holds its `TransactionTimer`."""
 
 _refusals: WeakSet[Transaction] = WeakSet()
 _disconnects: WeakSet[Transaction] = WeakSet()
@@ -51,6 +54,8 @@ def _note_disconnect(context: ExceptionContext) -> None:
         is_lost = kind_of(error) is ErrorKind.LOST
     if is_lost and transaction is not None:
         _disconnects.add(transaction)
+        if (timer := getattr(context.connection, TIMER, None)) is not None:
+            timer.note_loss(context.original_exception)
 
 
 def _disconnect_after_failover(context: ExceptionContext) -> None:
