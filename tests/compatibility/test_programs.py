@@ -18,7 +18,14 @@ PRIVATE = {
     r"(Job|BoundJob|Death|InlineRuns)\.__init__": "only the library makes them, from its private parts",
     r"(FailedJobs|Batches|Schedules|Headers)\.__init__": "only a Queue makes them, from its private parts",
 }
-BREAKS = {}
+BREAKS = {
+    "DefiningMethods.schedule(catch_up) changed default": "Pass `catch_up=False`",
+    "Schedules.set(catch_up) changed default": "Pass `catch_up=False`",
+    "Schedules.set_async(catch_up) changed default": "Pass `catch_up=False`",
+    "Exponential.__init__(cap) changed default": "Give `cap=`",
+    "PushingMethods.publish(required) changed default": "pass `required=False`",
+    "PushingMethods.publish_async(required) changed default": "pass `required=False`",
+}
 """Each difference from the last release, as the tests below print it, with words from its upgrade step in the changelog."""
 # Users reach these through attributes and results, where griffe does not look.
 REACHED = """
