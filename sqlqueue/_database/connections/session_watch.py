@@ -107,8 +107,9 @@ def has_unsent_changes(session: Session) -> bool:
 def _after_begin(session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
     if zope.is_loaded():
         zope.remember(session, connection)
-    watcher = session_watcher.get(False)  # None means that the transaction is the queue's
-    if watcher:
+    watcher = session_watcher.get(False)  # False outside of runs, and None if the transaction is the queue's
+    if isinstance(watcher, bool):
+        if transaction.parent is None:
+            note_outer(session, connection)
+    elif watcher is not None:
         watcher.add(session, connection)
-    elif watcher is False and transaction.parent is None:
-        note_outer(session, connection)
