@@ -7,7 +7,7 @@ Everything that sqlqueue raises on purpose.
     ├── OptionError (ValueError)         an option, name or setting that is not valid
     ├── UnknownJob (LookupError)         a job name that nobody registered
     ├── NotConfigured                    the queue has no database, or a different one already
-    ├── NotTransactional                 the push would not be part of the caller's transaction
+    ├── NotTransactional                 a push or a handler's write would not be committed
     ├── StaleDelivery                    the delivery belongs to another claim, or to none
     ├── LockTimeout (TimeoutError)       somebody else's open transaction holds what we need
     ├── UnusableDatabase                 unreachable, or its tables or privileges are missing
@@ -95,7 +95,7 @@ class NotConfigured(SqlQueueError):
 
 class NotTransactional(SqlQueueError):
     """
-    A push on this connection would not commit and roll back with the caller's work.
+    A push would not commit and roll back with the caller's work, or a handler has left its writes uncommitted.
     """
 
 
