@@ -19,7 +19,7 @@ from sqlqueue import Discard, Fixed, JobContext, NotTransactional, Queue, Worker
 from sqlqueue.events import JobAttempted
 from tests.support.async_drivers import ONE_ASYNC_DRIVER
 from tests.support.producers import use_begin_recipe
-from tests.support.workers import push, work_off, work_off_in_threads
+from tests.support.workers import PATIENCE, push, work_off, work_off_in_threads
 
 UNCOMMITTED = "nobody has committed its writes"
 SERVERS = ("postgresql", "mysql", "mariadb")
@@ -316,6 +316,84 @@ def test_a_test_that_is_rolled_back_notices_it_too_and_keeps_its_own_work(queue,
         assert {0, 1} <= set(connection.scalars(sa.select(Note.id)))
         db.remove()
         transaction.rollback()
+
+
+COMMITS = {
+    "connection": lambda db: db.connection().commit(),
+    "statement": lambda db: db.execute(sa.text("COMMIT")),
+    "driver": lambda db: db.connection().connection.commit(),
+}
+
+
+@pytest.mark.filterwarnings("ignore:transaction already deassociated")
+@pytest.mark.parametrize("commit", COMMITS.values(), ids=COMMITS)
+def test_a_commit_below_the_session_counts(queue, db, notes, commit):
+    queue.job(name="job")(lambda: (db.execute(sa.insert(Note).values(id=1)), commit(db))).enqueue_now()
+    assert (work_off(queue).counts, notes()) == ({"done": 1}, [1])
+
+
+@pytest.mark.databases(*SERVERS)
+@pytest.mark.parametrize("is_flushed", [False, True])
+@pytest.mark.parametrize("kind", ["transactional", "checkpoint", "early checkpoint"])
+def test_the_open_write_of_middleware_is_not_the_handlers(queue, db, notes, is_flushed, kind):
+    def audited(context):
+        with db.begin():
+            db.add(Note(id=1))
+            if is_flushed:
+                db.flush()
+            yield
+
+    def transactional(session: Session):
+        session.add(Note(id=2))
+
+    def with_checkpoint(context: JobContext):
+        if kind == "early checkpoint":
+            db.add(Note(id=2))
+        context.checkpoint(1)
+
+    queue.job(name="job", middleware=[audited])(transactional if kind == "transactional" else with_checkpoint).enqueue_now()
+    expected = {"transactional": ({"done": 1}, [1, 2]), "checkpoint": ({"done": 1}, [1]), "early checkpoint": ({"failed": 1}, [])}
+    assert (work_off(queue).counts, notes()) == expected[kind]
+
+
+def test_a_run_that_loads_an_object_of_another_threads_session_leaves_that_session_alone(queue, db, notes):
+    cached, has_loaded, has_added, has_ended = [], threading.Event(), threading.Event(), threading.Event()
+    is_cached = threading.Event()
+    queue.on(JobAttempted)(lambda event: event.name == "report" and has_ended.set())
+
+    @queue.job(name="bill")
+    def bill():
+        cached.append(Note(id=1))
+        db.add(cached[0])
+        db.commit()
+        is_cached.set()
+        assert has_loaded.wait(PATIENCE)
+        db.add(Note(id=2))
+        has_added.set()
+        assert has_ended.wait(PATIENCE)
+        db.commit()
+
+    @queue.job(name="report")
+    def report():
+        assert is_cached.wait(PATIENCE)
+        assert cached[0].reads == 0
+        has_loaded.set()
+        assert has_added.wait(PATIENCE)
+
+    bill.enqueue_now()
+    report.enqueue_now()
+    assert (work_off_in_threads(queue, concurrency=2).counts, notes()) == ({"done": 2}, [1, 2])
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_the_objects_of_a_run_that_has_only_read_expire_as_at_a_commit(queue, engine, observer, notes, expires):
+    db = scoped_session(sessionmaker(engine, expire_on_commit=expires))
+    cached = []
+    with observer.connect() as connection:
+        connection.execute(sa.insert(Note).values(id=1))
+    queue.job(name="read")(lambda: cached.append(db.get(Note, 1))).enqueue_now()
+    assert work_off(queue).counts == {"done": 1}
+    assert (sa.inspect(cached[0]).expired, engine.pool.checkedout()) == (expires, 0)
 
 
 def test_a_handler_that_reads_after_its_commit_keeps_its_objects(queue, db, engine, caplog):

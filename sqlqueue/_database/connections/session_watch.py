@@ -19,12 +19,12 @@ from . import zope
 
 __all__ = [
     "WRITE",
-    "has_unsent_changes",
     "note_outer",
     "open_outer_sessions",
     "outer_transactions",
     "roll_back",
     "session_watcher",
+    "unsent_objects",
     "unwatched",
 ]
 
@@ -33,7 +33,7 @@ T = TypeVar("T")
 Outer: TypeAlias = tuple[ref[SessionTransaction], ref[sa.Connection]]
 
 WRITE = re.compile(
-    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|REFRESH|CALL"
+    r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|REFRESH|CALL|DO"
     r"|WITH\b.*\b(?:INSERT\s+INTO|DELETE\s+FROM|SET))\b",
     re.IGNORECASE | re.DOTALL,
 )
@@ -96,11 +96,11 @@ def roll_back(owner: Session | sa.Connection) -> None:
             owner.rollback()
 
 
-def has_unsent_changes(session: Session) -> bool:
+def unsent_objects(session: Session) -> list[object]:
     """
-    Whether a flush would write anything.
+    The objects that a flush would write.
     """
-    return bool(session.new or session.deleted or any(map(session.is_modified, session.dirty)))
+    return [*session.new, *session.deleted, *filter(session.is_modified, session.dirty)]
 
 
 @sa.event.listens_for(Session, "after_begin")

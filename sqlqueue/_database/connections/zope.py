@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue.errors import NotTransactional
 
-__all__ = ["is_loaded", "mark_changed", "refuse_managed", "remember", "roll_back"]
+__all__ = ["is_loaded", "is_managed", "mark_changed", "refuse_managed", "remember", "roll_back"]
 
 _sessions: WeakKeyDictionary[sa.Connection, ref[Session]] = WeakKeyDictionary()
 """The managed Session behind each Connection, for a push on `session.connection()`."""
@@ -25,8 +25,12 @@ def is_loaded() -> bool:
     return "zope.sqlalchemy" in sys.modules
 
 
+def is_managed(session: Session) -> bool:
+    return _events_of(session) is not None
+
+
 def remember(session: Session, connection: sa.Connection) -> None:
-    if _events_of(session) is not None:
+    if is_managed(session):
         _sessions[connection] = ref(session)
 
 

@@ -43,6 +43,7 @@ __all__ = [
     "driver_connection",
     "find_lanes_by_recursion",
     "in_groups",
+    "is_in_transaction",
     "may_have_changed_rows",
     "not_among",
     "schema_of",
@@ -747,6 +748,22 @@ def commits_each_statement(connection: sa.Connection) -> bool:
     """
     is_open = getattr(connection.connection.driver_connection, "in_transaction", None)  # SQLite's drivers
     return is_open is False or _in_autocommit(connection.connection.dbapi_connection)
+
+
+def is_in_transaction(connection: sa.Connection) -> bool:
+    """
+    False if the transaction has ended, also behind SQLAlchemy's back, as by a commit on the driver's connection.
+    """
+    if connection.invalidated:  # its writes are lost, not committed
+        return True
+    if not connection.in_transaction():
+        return False
+    driver = connection.connection.driver_connection
+    if (status := getattr(getattr(driver, "info", None), "transaction_status", None)) is not None:  # psycopg, psycopg2
+        return bool(status)
+    if (flags := getattr(driver, "server_status", None)) is not None:  # MySQL's drivers
+        return bool(flags & 1)
+    return getattr(driver, "in_transaction", None) is not False  # SQLite's drivers
 
 
 def may_have_changed_rows(connection: sa.Connection, cursor: Any) -> bool:

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Callable
 from contextlib import suppress
 
-from sqlqueue._model.deliveries.outcomes import Discard, Fail
+from sqlqueue._model.deliveries.outcomes import Discard, Fail, Release, Retry
 from sqlqueue._model.runs.halting import halt
 from sqlqueue._model.runs.handler_run import HandlerRun
 from sqlqueue._model.text.failure import chain
@@ -84,7 +84,8 @@ class StepErrors:
         )
         # A step in an `except` block may be a fallback, and one that fails has to be retried.
         is_from_step = any(link is known for link in chain(error, with_contexts=False) for known in self._from_steps)
-        if is_from_step or not issubclass(type(error), Exception):
+        is_asked_for = issubclass(type(error), Release | Retry)
+        if is_from_step or is_asked_for or not issubclass(type(error), Exception):
             warn(self._run, advice)
             return None
         return f"the handler {advice}"

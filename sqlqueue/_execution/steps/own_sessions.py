@@ -17,6 +17,7 @@ from sqlalchemy.orm import Session
 from sqlqueue._database import database_of
 from sqlqueue._database.connections.addresses import is_same_database
 from sqlqueue._database.connections.lost_connections import mark_errors_of
+from sqlqueue._database.connections.session_watch import unsent_objects
 from sqlqueue._database.connections.sessions import sync_session
 from sqlqueue._execution.transactions.own_transactions import Owner, OwnTransactions, current_task
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -119,5 +120,5 @@ class OwnSessions(OwnTransactions):
         for owner, begun in self._open():
             is_of_another_step = begun.step is not step and begun.step in self._written
             if isinstance(owner, Session) and not is_of_another_step:
-                for item in (*owner.new, *owner.deleted, *filter(owner.is_modified, owner.dirty)):
+                for item in unsent_objects(owner):
                     yield owner, item

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 from weakref import WeakSet, ref
@@ -18,15 +19,16 @@ from weakref import WeakSet, ref
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from sqlqueue._database.connections import zope
 from sqlqueue._database.connections.session_watch import (
     WRITE,
-    has_unsent_changes,
     note_outer,
     open_outer_sessions,
     roll_back,
     session_watcher,
+    unsent_objects,
 )
-from sqlqueue._database.dialects.base import commits_each_statement, may_have_changed_rows
+from sqlqueue._database.dialects.base import commits_each_statement, is_in_transaction, may_have_changed_rows
 from sqlqueue._database.patches.dialects import report_statements
 from sqlqueue._database.patches.listeners import listen_once
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -38,6 +40,8 @@ __all__ = ["OpenWrite", "OwnTransactions", "Owner", "current_task"]
 Owner: TypeAlias = Session | sa.Connection
 
 SAVEPOINT = re.compile(r"(ROLLBACK TO )?SAVEPOINT (\w+)")
+THREAD = "_sqlqueue_thread"
+"""An attribute of a Session: the thread in which a run has first used it."""
 
 _failed_to_end: WeakSet[sa.RootTransaction] = WeakSet()
 
@@ -102,9 +106,13 @@ class Begun:
     kept: Owner | None = None
     """The owner, while it must not be collected: it has written, or has begun for an object that is not flushed yet."""
     connections: tuple[ref[sa.Connection], ...] = ()
-    has_written: bool = False
-    had_written: dict[str, bool] = field(default_factory=dict)
-    """By the name of each savepoint, whether it had written before that."""
+    writes: int = 0
+    """How many statements have changed rows."""
+    is_known_to_driver: bool = False
+    """The driver has reported it as open. PyMySQL does not after a write that returns rows."""
+    writes_at_savepoints: dict[str, int] = field(default_factory=dict)
+    before_handler: tuple[int, Collection[int]] = (0, ())
+    """What middleware had left in it when the handler began: its writes, and the ids of its unsent objects."""
     is_outer: bool = False
     """It was open before the run."""
     is_used: bool = False
@@ -135,9 +143,16 @@ class OwnTransactions:
             self._open()  # forgets those that have ended
             begun = Begun(ref(owner), ref(root), threading.get_ident(), current_task(), current_step.get(), kept=owner)
             self._begun[id(root)] = begun
+            if isinstance(owner, Session):
+                # The lazy load of a cached object begins in another thread's session, which that thread may be using.
+                begun.thread = vars(owner).setdefault(THREAD, begun.thread)
         if connection is not None and ref(connection) not in begun.connections:
             begun.connections += (ref(connection),)
-            begun.kept = owner if begun.has_written else None
+            begun.kept = owner if begun.writes else None
+            if (
+                isinstance(owner, Session) and connection is not owner.bind
+            ):  # the session has begun on it, and ends that
+                self._begun.pop(id(connection.get_transaction()), None)
             report_statements(connection.dialect, session_watcher)
         return begun
 
@@ -147,7 +162,7 @@ class OwnTransactions:
         """
         for session, connection in open_outer_sessions():
             # With unsent changes, the handler's first query would flush them, and they would pass for its writes.
-            if not has_unsent_changes(session) and (begun := self.add(session, connection)):
+            if not unsent_objects(session) and (begun := self.add(session, connection)):
                 begun.is_outer = True
                 self._has_outer_sessions = True
 
@@ -163,36 +178,44 @@ class OwnTransactions:
         # The oldest commits the connection's writes, but each session of a test has a savepoint of its own.
         owner, begun = users[-1] if connection is self._test_connection else users[0]
         begun.is_used = True
-        if WRITE.match(statement) and (begun.has_written or not commits_each_statement(connection)):
+        if WRITE.match(statement) and (begun.writes or not commits_each_statement(connection)):
             self._note_write(owner)
             if may_have_changed_rows(connection, cursor):
-                begun.has_written = True
+                begun.writes += 1
+                begun.is_known_to_driver = begun.is_known_to_driver or is_in_transaction(connection)
                 begun.kept = owner
         elif savepoint := SAVEPOINT.match(statement):
             is_rollback, name = savepoint.groups()
             if is_rollback:
-                begun.has_written = begun.had_written.get(name, False)
+                begun.writes = begun.writes_at_savepoints.get(name, 0)
             else:
-                begun.had_written[name] = begun.has_written
+                begun.writes_at_savepoints[name] = begun.writes
 
     def _note_write(self, owner: Owner) -> None:
         """
         Called for each statement that could write in an open transaction, even if it has found no row.
         """
 
-    def with_uncommitted_writes(self) -> list[Owner]:
+    def handler_begins(self) -> None:
+        for owner, begun in self._open_here():
+            unsent = unsent_objects(owner) if isinstance(owner, Session) else ()
+            begun.before_handler = (begun.writes, set(map(id, unsent)))
+
+    def with_writes_of_handler(self) -> list[Owner]:
         """
-        The sessions and connections in which the calling code has written, and which the queue does not commit.
+        The sessions and connections with writes that the calling code of the handler has yet to commit.
         """
         return [
-            owner for owner, begun in self._open_here() if _has_writes(owner, begun) and owner is not self._supplied()
+            owner
+            for owner, begun in self._open_here()
+            if owner is not self._supplied() and _has_writes(owner, begun, beyond=begun.before_handler)
         ]
 
     def handler_returned(self) -> None:
         """
         Follow the writes that the handler has left open. Middleware has to commit them, and Flask's would discard them.
         """
-        self._left_by_handler += map(OpenWrite, self.with_uncommitted_writes())
+        self._left_by_handler += map(OpenWrite, self.with_writes_of_handler())
 
     @property
     def needs_await(self) -> bool:
@@ -215,7 +238,7 @@ class OwnTransactions:
         has_lost_writes |= any(_has_writes(owner, begun) for owner, begun in left_open)
         for owner, begun in left_open:
             if isinstance(owner, sa.Connection) or self._is_ours_to_end(owner, begun):
-                roll_back(owner)
+                _end(owner, begun)
             elif not begun.is_outer:
                 for connection in begun.used_connections():
                     note_outer(owner, connection)
@@ -223,7 +246,7 @@ class OwnTransactions:
         return has_lost_writes
 
     def _is_ours_to_end(self, session: Session, begun: Begun) -> bool:
-        if begun.is_outer and (self._run.host.serves_caller or not (begun.is_used or has_unsent_changes(session))):
+        if begun.is_outer and (self._run.host.serves_caller or not (begun.is_used or unsent_objects(session))):
             return False
         for used in begun.used_connections():
             is_lent = used is session.bind or used is self._test_connection
@@ -275,13 +298,31 @@ def current_task() -> asyncio.Task[Any] | None:
         return None
 
 
-def _has_writes(owner: Owner, begun: Begun) -> bool:
+def _has_writes(owner: Owner, begun: Begun, beyond: tuple[int, Collection[int]] = (0, ())) -> bool:
     """
     Whether a commit would store anything. After a failed flush it would not, and the handler has seen that error.
     """
-    if isinstance(owner, sa.Connection):
-        return begun.has_written
-    return owner.is_active and (begun.has_written or has_unsent_changes(owner))
+    if isinstance(owner, Session) and not owner.is_active:
+        return False
+    writes, objects = beyond
+    if begun.writes > writes:
+        has_ended = begun.is_known_to_driver and not any(map(is_in_transaction, begun.used_connections()))
+        if not has_ended:  # else the handler has committed below SQLAlchemy
+            return True
+    return isinstance(owner, Session) and any(id(item) not in objects for item in unsent_objects(owner))
+
+
+def _end(owner: Owner, begun: Begun) -> None:
+    """
+    Roll back. If nothing has changed, the objects of a session expire only if they would at a commit.
+    """
+    if isinstance(owner, Session) and not owner.expire_on_commit and not zope.is_managed(owner):
+        has_changes = begun.writes or unsent_objects(owner) or not owner.is_active
+        root = owner.get_transaction()
+        if root is not None and not (has_changes or owner.in_nested_transaction()):
+            with suppress(Exception):  # the rollback below then has work left
+                root.close()
+    roll_back(owner)
 
 
 def _note_error(context: sa.engine.ExceptionContext) -> None:

@@ -18,7 +18,7 @@ from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, Worker
+from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, Worker, current_job
 from sqlqueue.middleware import CallNext
 from tests.support.effects import EFFECTS, Base, Effect, effects, steal, write
 from tests.support.internals import database_of, own_database, run_of, tables_of
@@ -273,7 +273,7 @@ def test_what_was_left_in_a_scoped_session_is_not_committed(queue: Queue, engine
     else:
         queue.job(name="first")(lambda: scoped().add(Effect(note="left behind")))
         push(queue, "first")
-    assert run(queue, write_once) == {"done": 2}
+    assert run(queue, write_once) == {"failed": 1, "done": 1}
     assert effects() == ["written"]
 
 
@@ -915,13 +915,15 @@ def test_nothing_piles_up_on_the_application_s_engine(queue: Queue, engine: Engi
     @queue.job(name="transactional")
     def handler(session: Session) -> None: ...
 
+    queue.job(name="steps")(lambda: current_job().step("first", str)).enqueue_now()  # or it matters whether another test had one
+    work_off(queue)
     dispatch: Any = engine.dialect.dispatch
     listeners: list[int] = []
     for _ in range(2):
         push(queue, "transactional", 5)
         assert work_off(queue).counts == {"done": 5}
         listeners.append(len(list(dispatch.handle_error)))
-    assert listeners == [{"sqlite": 0, "postgresql": 1, "mysql": 2}[engine.dialect.name]] * 2  # for failovers, and for deadlocks
+    assert listeners == [{"sqlite": 1, "postgresql": 2, "mysql": 3}[engine.dialect.name]] * 2  # for steps, failovers and deadlocks
     make = next(iter(conflicts(engine).values()))
     with engine.connect() as connection, at_statement(engine, Trap(raising(make)), "SELECT"):
         with pytest.raises(DBAPIError):

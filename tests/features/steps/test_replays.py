@@ -252,6 +252,19 @@ def test_a_clean_up_after_an_error_that_is_not_stored_fails_the_job(shop, is_wra
     assert "has run the step 'refund' because of a ConnectionError" in shop.failed.get(id).error_message
 
 
+@pytest.mark.parametrize(("outcome", "status"), [(Release, "released"), (Retry, "retrying")])
+def test_a_handler_may_ask_for_another_run_after_such_a_step(shop, outcome, status):
+    def flow(context):
+        try:
+            failing(1)()
+        except ConnectionError:
+            context.step("alert", str)
+            raise outcome(60) from None
+
+    start(shop, flow)
+    assert statuses(shop.drain()) == [status]
+
+
 def test_a_step_in_an_except_block_is_retried_after_its_own_error(shop):
     fetch = failing(1)
 
