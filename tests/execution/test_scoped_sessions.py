@@ -465,6 +465,15 @@ def test_middleware_can_commit(queue, engine, db, notes, caplog, is_chunked):
     assert caplog.messages == []
 
 
+def test_middleware_can_roll_back_as_a_dry_run(queue, db, notes):
+    def dry_run(context):
+        yield
+        db.rollback()
+
+    queue.job(name="add", middleware=[dry_run])(lambda: db.add(Note(id=1))).enqueue_now()
+    assert (work_off(queue).counts, notes()) == ({"done": 1}, [])
+
+
 def test_middleware_that_swallows_an_error_completes_the_job_without_its_writes(queue, db, notes):
     def forgiving(context):
         with suppress(ValueError):

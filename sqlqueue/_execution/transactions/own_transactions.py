@@ -57,6 +57,8 @@ class OpenWrite:
         self._root = owner.get_transaction()
         self._savepoint = owner.get_nested_transaction()
         self._is_undone = False
+        self.is_rolled_back = False
+        """Its session's `rollback()` has ended it. Closing a session does not count."""
         is_session = isinstance(owner, Session)
         self._listeners: dict[str, Any] = {
             "after_commit" if is_session else "commit": self._note_commit,
@@ -88,6 +90,7 @@ class OpenWrite:
         self._has_seen_commit |= self.is_open and not (is_savepoint or self._is_undone)
 
     def _note_rollback(self, owner: Owner, *details: object) -> None:
+        self.is_rolled_back |= isinstance(owner, Session) and self.is_open and not owner.in_nested_transaction()
         self._is_undone |= self._savepoint is not None and owner.get_nested_transaction() is self._savepoint
 
 
@@ -213,7 +216,7 @@ class OwnTransactions:
 
     def handler_returned(self) -> None:
         """
-        Follow the writes that the handler has left open. Middleware has to commit them, and Flask's would discard them.
+        Follow the writes that the handler has left open. Middleware has to commit them or roll them back.
         """
         self._left_by_handler += map(OpenWrite, self.with_writes_of_handler())
 
@@ -232,7 +235,7 @@ class OwnTransactions:
         while self._left_by_handler:
             write = self._left_by_handler.pop()
             write.stop_following()
-            has_lost_writes |= not write.is_committed
+            has_lost_writes |= not (write.is_committed or write.is_rolled_back)
         # Sessions go first: the rollback of their connections would leave them with a transaction that has ended.
         left_open = sorted(self._open_here(), key=lambda pair: isinstance(pair[0], sa.Connection))
         has_lost_writes |= any(_has_writes(owner, begun) for owner, begun in left_open)
