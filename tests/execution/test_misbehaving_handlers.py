@@ -378,7 +378,7 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
         if rows:
             connection.execute(lock_of(table, table.c.id == context.id)).all()
         else:
-            connection.execute(sa.update(table).values(priority=table.c.priority))
+            connection.exec_driver_sql("BEGIN IMMEDIATE")  # the worker would roll a write back
         closers.append(leave(engine, connection))
         opened.set()
 

@@ -318,6 +318,28 @@ def test_a_test_that_is_rolled_back_notices_it_too_and_keeps_its_own_work(queue,
         transaction.rollback()
 
 
+def test_a_value_that_cannot_be_compared_ends_no_worker(queue, db, notes):
+    """W2"""
+
+    class Vector:
+        __hash__ = None
+
+        def __eq__(self, other):
+            raise ValueError("the truth value of an array is ambiguous")
+
+    @queue.job(name="job", max_attempts=1)
+    def job():
+        note = db.get(Note, 0)
+        note.reads = Vector()
+        raise ConnectionError
+
+    db.add(Note(id=0))
+    db.commit()
+    job.enqueue_now()
+    add_sound_job(queue, db)
+    assert (work_off(queue).counts, notes()) == ({"failed": 1, "done": 1}, [0, 2])
+
+
 COMMITS = {
     "connection": lambda db: db.connection().commit(),
     "statement": lambda db: db.execute(sa.text("COMMIT")),

@@ -98,9 +98,12 @@ def roll_back(owner: Session | sa.Connection) -> None:
 
 def unsent_objects(session: Session) -> list[object]:
     """
-    The objects that a flush would write.
+    The objects that a flush would write. It never raises.
     """
-    return [*session.new, *session.deleted, *filter(session.is_modified, session.dirty)]
+    modified = [*session.dirty]
+    with suppress(Exception):  # comparing their values runs code of the application
+        modified = [item for item in modified if session.is_modified(item)]
+    return [*session.new, *session.deleted, *modified]
 
 
 @sa.event.listens_for(Session, "after_begin")

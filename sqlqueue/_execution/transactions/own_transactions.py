@@ -152,9 +152,8 @@ class OwnTransactions:
         if connection is not None and ref(connection) not in begun.connections:
             begun.connections += (ref(connection),)
             begun.kept = owner if begun.writes else None
-            if (
-                isinstance(owner, Session) and connection is not owner.bind
-            ):  # the session has begun on it, and ends that
+            is_sessions_own = isinstance(owner, Session) and connection is not owner.bind
+            if is_sessions_own:  # only the session may end the transaction that it has begun there
                 self._begun.pop(id(connection.get_transaction()), None)
             report_statements(connection.dialect, session_watcher)
         return begun
@@ -240,7 +239,10 @@ class OwnTransactions:
         left_open = sorted(self._open_here(), key=lambda pair: isinstance(pair[0], sa.Connection))
         has_lost_writes |= any(_has_writes(owner, begun) for owner, begun in left_open)
         for owner, begun in left_open:
-            if isinstance(owner, sa.Connection) or self._is_ours_to_end(owner, begun):
+            if isinstance(owner, sa.Connection):
+                if begun.writes:  # one that has only read or locked may be meant to last, as in another thread
+                    roll_back(owner)
+            elif self._is_ours_to_end(owner, begun):
                 _end(owner, begun)
             elif not begun.is_outer:
                 for connection in begun.used_connections():
@@ -309,23 +311,25 @@ def _has_writes(owner: Owner, begun: Begun, beyond: tuple[int, Collection[int]] 
         return False
     writes, objects = beyond
     if begun.writes > writes:
-        has_ended = begun.is_known_to_driver and not any(map(is_in_transaction, begun.used_connections()))
+        has_ended = False
+        with suppress(Exception):  # a driver may raise once its connection is closed
+            has_ended = begun.is_known_to_driver and not any(map(is_in_transaction, begun.used_connections()))
         if not has_ended:  # else the handler has committed below SQLAlchemy
             return True
     return isinstance(owner, Session) and any(id(item) not in objects for item in unsent_objects(owner))
 
 
-def _end(owner: Owner, begun: Begun) -> None:
+def _end(session: Session, begun: Begun) -> None:
     """
     Roll back. If nothing has changed, the objects of a session expire only if they would at a commit.
     """
-    if isinstance(owner, Session) and not owner.expire_on_commit and not zope.is_managed(owner):
-        has_changes = begun.writes or unsent_objects(owner) or not owner.is_active
-        root = owner.get_transaction()
-        if root is not None and not (has_changes or owner.in_nested_transaction()):
+    if not (session.expire_on_commit or zope.is_managed(session)):
+        has_changes = begun.writes or unsent_objects(session) or not session.is_active
+        root = session.get_transaction()
+        if root is not None and not (has_changes or session.in_nested_transaction()):
             with suppress(Exception):  # the rollback below then has work left
                 root.close()
-    roll_back(owner)
+    roll_back(session)
 
 
 def _note_error(context: sa.engine.ExceptionContext) -> None:

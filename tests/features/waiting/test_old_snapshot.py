@@ -152,7 +152,7 @@ def test_a_job_with_an_old_id_precedes_later_pushes_although_nobody_has_claimed_
             assert job.options(unique="u", on_conflict="replace").push(connection).id == old
         connection.commit()
     if way == "retry":
-        queue.failed.retry(all=True)
+        assert queue.failed.retry(id=old)
     if way == "delay":
         Clock(queue).advance(seconds=31)
     later = push(queue, "job")
@@ -167,7 +167,7 @@ def test_nothing_runs_beside_a_cancelled_job(queue, busy, options):
     push(queue, "job", 2)
     (running,) = claim(queue)
     assert queue.cancel(running.id)
-    queue.failed.retry(all=True)
+    assert queue.failed.retry(id=running.id)
     assert claim(queue) == []
 
 
