@@ -73,7 +73,7 @@ def main() -> None:
         for _ in range(asked.rounds):
             with Queue(bench.engine.url.render_as_string(hide_password=False)) as queue:
                 queue.job(name="filler")(lambda number: None)
-                client = TestClient(dashboard(queue, read_only=True))
+                client = TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True))
                 client.get("/jobs?id=1")  # connect, and compile the templates
                 for kind, paths in PATHS.items():
                     found.add(f"the slowest {kind}", column, max(load(client, path) for path in paths))

@@ -53,6 +53,7 @@ class KeyKind(StrEnum):
     WAITING_LIST = "behind"
     REVOKED = "revoked"
     CHECK = "check"
+    FORM = "form"
 
     @property
     def prefix(self) -> str:

@@ -1,5 +1,5 @@
 """
-Bulk actions: count the jobs, ask for confirmation, then work in requests of about a second.
+Bulk actions: list the jobs, ask for confirmation, then work through that list in requests of about a second.
 
 The browser sends each request, with the position so far. Nothing runs in the background, so a server that stops cannot
 drop the rest unnoticed: the page says how far it got, and can continue on any server.
@@ -8,48 +8,50 @@ drop the rest unnoticed: the page says how far it got, and can continue on any s
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, fields
 from datetime import datetime
 from functools import partial
 from itertools import islice
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from sqlalchemy.exc import SQLAlchemyError
+import sqlalchemy as sa
 
-from sqlqueue._admin.cutoffs import failure_cutoff, last_queued_id
+from sqlqueue._admin.cutoffs import failure_cutoff
 from sqlqueue._admin.failed.failed_jobs import FailedJobs
-from sqlqueue._admin.failed.failed_queries import cancelled_among
 from sqlqueue._admin.failed.retry_reports import RetryReport
-from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
-from sqlqueue._database import in_groups
-from sqlqueue._database.connections.reporting import OutOfTime
+from sqlqueue._admin.jobs.job_filter import JobFilter
+from sqlqueue._admin.jobs.states import in_state
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import Reason
 from sqlqueue._model.text.parsing import parse_timestamp
-from sqlqueue._queue import Queue
-from sqlqueue.errors import LockTimeout, OptionError, SqlQueueError
+from sqlqueue.errors import LockTimeout, OptionError
 
-from .format import describe_error, plural, with_notes
-from .view import FILTER_FIELDS, Rendering, View
+from .format import plural, with_notes
+from .problems import ERRORS, Unchanged, report_error
+from .selections import MAX_SELECTED, pack_ids, unpack_ids
+from .view import FILTER_FIELDS, PAGE_SIZE, Rendering, View
 
-__all__ = ["ACTIONS", "change_many"]
+__all__ = ["ACTIONS", "HANDLERS_GO_ON", "change_many", "confirmation"]
 
-CARRIED_OVER = (*FILTER_FIELDS, "do", "all", "back", "last_id", "asleep_at")
+CARRIED_OVER = ("do", "back", "jobs", "state", "cutoff", "asleep_at", "skip_cancelled", "skip_wait")
 STEP_SECONDS = 1.0
 MIN_RATE = 0.1
 MAX_RATE = 1_000_000
 WAITS = (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)
 """The waits that "Run" does not end."""
+HANDLERS_GO_ON = (
+    "a running async or isolated handler stops within two seconds, but a plain one goes on until it returns or checks "
+    "context.lost"
+)
 
 Apply: TypeAlias = Callable[[Sequence[int]], int]
 """Changes the jobs with these ids, and returns how many it has changed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Action:
+class Action(NamedTuple):
     """
     Something that can be done to many jobs.
     """
@@ -60,83 +62,11 @@ class Action:
     on_failed: bool
 
 
-def _cancel(queue: Queue, ids: Sequence[int]) -> int:
-    cancelled = 0
-    for id in ids:
-        with suppress(LockTimeout):  # the closing note counts it as unchanged
-            cancelled += queue.cancel(id)
-    return cancelled
-
-
-ACTIONS = {
-    "retry": Action("Retry", "retried", "They start again with their first attempt.", on_failed=True),
-    "forget": Action("Delete", "deleted", "This cannot be undone.", on_failed=True),
-    "cancel": Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", on_failed=False),
-    "run": Action("Run", "made due", "They become due at once.", on_failed=False),
-}
-
-
-def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
-    """
-    Handle a bulk form. Returns the confirmation page, the progress after another second's work, or a final message.
-    """
-    given = view.parameters
-    if (action := ACTIONS.get(given.get("do", "retry"))) is None:
-        raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
-    is_retry = action is ACTIONS["retry"]
-    is_run = action is ACTIONS["run"]
-    skips_sleeps = is_run and given.get("skip_wait") == "yes"
-    rate = _rate(given.get("rate"))
-    if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
-        return "nothing was selected"
-    tables = view.parts.database.tables
-    table = tables.failed if action.on_failed else tables.jobs
-    wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
-    if wanted.state == "all" or not wanted.covers(tables, table):
-        raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
-    # A filter takes cancelled jobs only if it asks for them.
-    skips_cancelled = is_retry and (given.get("skip_cancelled") == "yes" if ids else wanted.reason != Reason.CANCELLED)
-    fields: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
-    page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
-    total = 1 if len(ids) == 1 else view.integer("total")
-    if total is None:
-        criteria = {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"}
-        wanted = _pin(view, wanted, fields)
-        total = len(ids) or view.search().count(wanted).total()
-        if not total:
-            return "no job matches any more"
-        fields["total"] = total
-        page["cancelled"] = _count_cancelled(view, ids, wanted) if is_retry and wanted.reason != Reason.CANCELLED else 0
-        if is_run:
-            page["waiting"] = _count_suspended(view, ids, wanted, WAITS)
-            page["sleeping"] = _count_suspended(view, ids, wanted, (Kind.SLEEP,))
-            fields["asleep_at"] = view.parts.database.now().isoformat()
-            if page["waiting"] == total and not page["sleeping"]:
-                return "nothing was changed, because these jobs wait for signals, mailboxes or their children"
-        title = f"{action.verb} {plural(total, 'job')}?"
-        return "bulk.html", page | {"title": title, "total": total, "criteria": criteria}
-
-    progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
-    rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
-    report = RetryReport(duplicates=view.integer("duplicates") or 0, unserved=set(given.get("unserved", "").split()))
-    apply = _applying(view, action, wanted, report, skips_cancelled=skips_cancelled, skips_sleeps=skips_sleeps)
-    remaining = (id for id in sorted(ids) if id > progress.after_id) if ids else view.search().ids(table, rest)
-    problem = None
-    try:
-        if not _step(action, apply, remaining, progress, rate):
-            cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
-            waiting = _count_suspended(view, ids, replace(rest, after_id=None), WAITS) if is_run else 0
-            return with_notes(_closing_note(action, progress, cancelled, waiting, report.duplicates), report.notes())
-    except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
-        problem = describe_error(error)
-    detail = f": {problem}" if problem else ""
-    log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
-    fields |= asdict(progress)
-    fields |= {"duplicates": report.duplicates, "unserved": " ".join(sorted(report.unserved))}
-    fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
-    fields |= {"skip_wait": "yes"} if skips_sleeps else {}
-    title = f"{action.verb} {plural(total, 'job')}"
-    return "bulk.html", page | {"title": title, "total": total, "progress": progress, "problem": problem}
+RETRY = Action("Retry", "retried", "They start again with their first attempt.", on_failed=True)
+FORGET = Action("Delete", "deleted", "This cannot be undone.", on_failed=True)
+CANCEL = Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", on_failed=False)
+RUN = Action("Run", "made due", "They become due at once.", on_failed=False)
+ACTIONS = {"retry": RETRY, "forget": FORGET, "cancel": CANCEL, "run": RUN}
 
 
 @dataclass(slots=True)
@@ -144,88 +74,195 @@ class _Progress:
     total: int
     seen: int
     changed: int
-    after_id: int
+    cancelled: int
+    """How many cancelled jobs a retry skips."""
+    running: int
+    """How many jobs were running when they were cancelled."""
 
 
-def _applying(
-    view: View, action: Action, wanted: JobFilter, report: RetryReport, *, skips_cancelled: bool, skips_sleeps: bool
-) -> Apply:
-    failures = FailedJobs(view.parts.database, view.parts.admin.changed_retries, cutoff=wanted.before, report=report)
-    counted = view.parameters.get("asleep_at")
-    asleep_at = None if counted is None else parse_timestamp(counted, "asleep_at")
-    changes: dict[Action, Apply] = {
-        ACTIONS["retry"]: lambda group: failures.retry(id=group, skip_cancelled=skips_cancelled),
-        ACTIONS["forget"]: lambda group: failures.forget(id=group),
-        ACTIONS["cancel"]: lambda group: _cancel(view.queue, group),
-        ACTIONS["run"]: lambda group: _run(view, group, asleep_at, skips_sleeps=skips_sleeps),
+def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
+    """
+    The page that asks before a bulk action. None if the form is that page's, or if one job needs no question.
+    """
+    given = view.parameters
+    action = _action(view)
+    if "jobs" in given or (len(ticked) == 1 and (action is not FORGET or "confirmed" in given)):
+        return None
+    form: dict[str, str] = {name: given[name] for name in ("do", "back", "cutoff") if name in given}
+    if action.on_failed and not (ticked and "cutoff" in form):
+        form["cutoff"] = failure_cutoff(view.parts.database).isoformat()
+    ids = ticked or _matching(view, action, form)
+    page = {"has_more": len(ids) > MAX_SELECTED, "ticked": ticked, "cancelled": 0}
+    ids = ids[:MAX_SELECTED]
+    if action is RETRY and given.get("reason", "").lower() != Reason.CANCELLED:
+        page["cancelled"] = len(_left_by_retry(view, ids, skips_cancelled=True)[0])
+        form |= {} if ticked else {"skip_cancelled": "yes"}  # a filter takes cancelled jobs only if it asks for them
+    if action is RUN:
+        page["waiting"] = _count_suspended(view, ids, WAITS)
+        page["sleeping"] = _count_suspended(view, ids, (Kind.SLEEP,))
+        form["asleep_at"] = view.parts.database.now().isoformat()
+        if page["waiting"] == len(ids) and not page["sleeping"]:
+            raise Unchanged("nothing was changed, because these jobs wait for signals, mailboxes or their children")
+    return "bulk.html", page | {
+        "title": f"{action.verb} {plural(len(ids), 'job')}?",
+        "action": action,
+        "fields": form | {"jobs": pack_ids(ids)},
+        "total": len(ids),
+        "criteria": {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"},
+        "shown": view.search().records(JobFilter(among=ids), PAGE_SIZE) if len(ids) <= PAGE_SIZE else (),
     }
-    return changes[action]
 
 
-def _run(view: View, ids: Sequence[int], asleep_at: datetime | None, *, skips_sleeps: bool) -> int:
+def _action(view: View) -> Action:
+    return ACTIONS[view.choice("do", ACTIONS, "retry")]
+
+
+def _matching(view: View, action: Action, form: dict[str, str]) -> list[int]:
     """
-    Make jobs due. A sleep that began after the confirmation page is not ended: the form may be sent twice.
+    The ids of the jobs that match the request's filter. Their state is added to `form`.
     """
-    if asleep_at is None or not skips_sleeps:
-        return sum(view.queue.run_now(id, skip_wait=skips_sleeps) for id in ids)
-    end_sleep = partial(view.parts.admin.controls.end_sleep, is_meant=lambda sleep: sleep.started_at <= asleep_at)
-    return sum(end_sleep(id) or view.queue.run_now(id) for id in ids)
+    given = view.parameters
+    if given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
+        raise Unchanged("nothing was selected")
+    tables = view.parts.database.tables
+    table = tables.failed if action.on_failed else tables.jobs
+    wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
+    if wanted.state == "all" or not wanted.covers(tables, table):
+        raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
+    form["state"] = wanted.state
+    if not (ids := list(islice(view.search().ids(table, wanted), MAX_SELECTED + 1))):
+        raise Unchanged("no job matches any more")
+    return ids
 
 
-def _pin(view: View, wanted: JobFilter, fields: dict[str, object]) -> JobFilter:
+def change_many(view: View, ticked: Sequence[int], user: str) -> Rendering | str:
     """
-    Narrow a filter to exclude jobs that are pushed or fail from now on, and add its bounds to the form's fields.
+    Work on a confirmed bulk action for about a second. Returns the page with its progress, or a final message.
     """
-    before = wanted.before
-    last_id = MAX_ID
-    if wanted.state == "failed":
-        cutoff = failure_cutoff(view.parts.database)
-        before = min(before or cutoff, cutoff)
-    else:
-        last_id = last_queued_id(view.parts.database)
-    fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None}
-    fields["last_id"] = last_id
-    return replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))
+    given = view.parameters
+    action = _action(view)
+    rate = _rate(given.get("rate"))
+    ids = unpack_ids(given["jobs"]) if "jobs" in given else ticked
+    form: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
+    progress = _Progress(*(view.integer(field.name) or 0 for field in fields(_Progress)))
+    report = RetryReport(duplicates=view.integer("duplicates") or 0, unserved=set(given.get("unserved", "").split()))
+    if not progress.total:
+        progress.total = len(ids)
+        if action is RETRY:  # before any job runs, because a unique key is free again when its job has ended
+            cancelled, copies = _left_by_retry(view, ids, skips_cancelled="skip_cancelled" in given)
+            progress.cancelled = len(cancelled)
+            report.duplicates = len(copies)
+            ids = sorted(set(ids) - cancelled - copies)
+        form["jobs"] = pack_ids(ids)
+    problem = None
+    try:
+        if not _step(action, _applying(view, action, progress, report), ids, progress, rate):
+            return _closing_note(action, progress, _count_suspended(view, ids, WAITS) if action is RUN else 0, report)
+    except ERRORS as error:
+        problem = report_error(error)
+    detail = f": {problem}" if problem else ""
+    log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, progress.total, action.done, detail)
+    form |= asdict(progress) | {"duplicates": report.duplicates, "unserved": " ".join(sorted(report.unserved))}
+    return "bulk.html", {
+        "title": f"{action.verb} {plural(progress.total, 'job')}",
+        "action": action,
+        "fields": form,
+        "rate": rate,
+        "total": progress.total,
+        "left": len(ids) - progress.seen,
+        "progress": progress,
+        "problem": problem,
+    }
 
 
-def _count_cancelled(view: View, ids: Sequence[int], wanted: JobFilter) -> int:
-    if ids:
-        return len(view.read(lambda connection, tables: cancelled_among(connection, tables, ids)))
-    if wanted.reason not in (None, Reason.CANCELLED):
-        return 0
-    return view.search().count(replace(wanted, reason=Reason.CANCELLED)).total()
+def _applying(view: View, action: Action, progress: _Progress, report: RetryReport) -> Apply:
+    if action.on_failed:
+        changed_retries = view.parts.admin.changed_retries
+        failures = FailedJobs(view.parts.database, changed_retries, cutoff=_moment(view, "cutoff"), report=report)
+        change = failures.retry if action is RETRY else failures.forget
+        return lambda ids: change(id=ids)
+    change_one = partial(_cancel, view, progress) if action is CANCEL else partial(_run, view)
+    return lambda ids: sum(map(change_one, ids))
 
 
-def _count_suspended(view: View, ids: Sequence[int], wanted: JobFilter, kinds: Sequence[Kind]) -> int:
-    selected = [JobFilter(state="queued", among=group) for group in in_groups(ids)] or [wanted]
-    return sum(view.search().count(replace(one, suspended_in=kinds)).total() for one in selected)
+def _moment(view: View, name: str) -> datetime | None:
+    return parse_timestamp(view.parameters[name], name) if name in view.parameters else None
 
 
-def _closing_note(action: Action, progress: _Progress, cancelled: int, waiting: int, duplicates: int) -> str:
+def _cancel(view: View, progress: _Progress, id: int) -> bool:
+    """
+    Cancel a job, unless it has left the state in which it was counted.
+    """
+    tables = view.parts.database.tables
+    is_as_counted = in_state(tables, JobFilter(state=view.parameters.get("state", "queued")).state)
+    query = sa.select(sa.case((in_state(tables, "running"), 1), else_=0)).where(tables.jobs.c.id == id, is_as_counted)
+    is_running = view.parts.database.read(lambda connection: connection.scalar(query), autocommit=True)
+    with suppress(LockTimeout):  # the closing note counts it as unchanged
+        if is_running is not None and view.queue.cancel(id):
+            progress.running += is_running
+            return True
+    return False
+
+
+def _run(view: View, id: int) -> bool:
+    """
+    Make a job due. A sleep that began after the confirmation page is not ended.
+    """
+    asleep_at = _moment(view, "asleep_at")
+    if asleep_at is None or "skip_wait" not in view.parameters:
+        return view.queue.run_now(id)
+    is_woken = view.parts.admin.controls.end_sleep(id, lambda sleep: sleep.started_at <= asleep_at)
+    return is_woken or view.queue.run_now(id)
+
+
+def _left_by_retry(view: View, ids: Sequence[int], *, skips_cancelled: bool) -> tuple[set[int], set[int]]:
+    """
+    The failed jobs that a retry skips: the cancelled ones, and all but the oldest of those with one unique key.
+    """
+    failed = view.parts.database.tables.failed.c
+    is_cancelled = failed.reason == Reason.CANCELLED.value
+    query = sa.select(failed.id, failed.reason, failed.unique_key).order_by(failed.id)
+    query = query.where(failed.id.between(ids[0], ids[-1]), is_cancelled | failed.unique_key.is_not(None))
+    selected = set(ids)
+    rows = [row for row in view.read(lambda connection, _: connection.execute(query).all()) if row.id in selected]
+    cancelled = {row.id for row in rows if skips_cancelled and row.reason == Reason.CANCELLED}
+    keys = {row.id: row.unique_key for row in reversed(rows) if row.unique_key and row.id not in cancelled}
+    oldest = {key: id for id, key in keys.items()}
+    return cancelled, keys.keys() - oldest.values()
+
+
+def _count_suspended(view: View, ids: Sequence[int], kinds: Sequence[Kind]) -> int:
+    wanted = JobFilter(state="queued", suspended_in=kinds, after_id=max(ids[0] - 1, 0))
+    return len(set(ids).intersection(view.search().ids(view.parts.database.tables.jobs, wanted)))
+
+
+def _closing_note(action: Action, progress: _Progress, waiting: int, report: RetryReport) -> str:
     notes = [f"{plural(progress.changed, 'job')} {action.done}"]
-    if skipped := min(cancelled, progress.total - progress.changed):
-        notes.append(f"{plural(skipped, 'cancelled job')} skipped")
+    if progress.cancelled:
+        notes.append(f"{plural(progress.cancelled, 'cancelled job')} skipped")
     if waiting := min(waiting, progress.total - progress.changed):
         notes.append(f"{plural(waiting, 'job')} left waiting for a signal, children or the end of a sleep")
-    if (left := progress.total - progress.changed - skipped - waiting - duplicates) > 0:
+    if (left := progress.total - progress.changed - progress.cancelled - waiting - report.duplicates) > 0:
         notes.append(f"{left:,} had changed meanwhile or were locked")
-    return "; ".join(notes)
+    note = with_notes("; ".join(notes), [*report.notes(), HANDLERS_GO_ON] if progress.running else report.notes())
+    if not progress.changed:
+        raise Unchanged(note)
+    return note
 
 
-def _step(action: Action, apply: Apply, ids: Iterator[int], progress: _Progress, rate: float | None) -> bool:
+def _step(action: Action, apply: Apply, ids: Sequence[int], progress: _Progress, rate: float | None) -> bool:
     """
-    Change jobs for about a second, never more than were confirmed. Returns whether any are left.
+    Change jobs for about a second. Returns whether any are left.
     """
     deadline = time.monotonic() + STEP_SECONDS
     size = 200 if action.on_failed else 1  # queued jobs are changed one by one anyway
     if rate is not None:
         size = max(min(size, int(rate / 10)), 1)
-    while group := list(islice(ids, max(min(size, progress.total - progress.seen), 0))):
+    while group := ids[progress.seen : progress.seen + size]:
         began = time.monotonic()
         progress.changed += apply(group)
         progress.seen += len(group)
-        progress.after_id = group[-1]
-        if progress.seen == progress.total:
+        if progress.seen == len(ids):
             break
         if rate is not None:
             time.sleep(max(began + len(group) / rate - time.monotonic(), 0.0))

@@ -7,6 +7,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
+from .bulk import HANDLERS_GO_ON
+from .format import with_notes
+from .problems import Unchanged
 from .retry_page import retry_with_changes
 from .schedules import SCHEDULE_CHANGES
 from .view import Rendering, View
@@ -15,38 +18,53 @@ from .waits import run_job, send_value
 __all__ = ["CHANGES", "Change"]
 
 Change: TypeAlias = Callable[[View], Rendering | str]
-"""Instead of a message, it may return a page."""
+"""Instead of a message, it may return a page. It raises `Unchanged` if there is nothing to do."""
 
 
 def _cancel_job(view: View) -> str:
     id = view.path["id"]
-    return f"job {id} cancelled" if view.queue.cancel(id) else f"job {id} has already ended"
+    if not view.queue.cancel(id):
+        raise Unchanged(f"job {id} has already ended")
+    return with_notes(f"job {id} cancelled", _notes_if_running(view, id))
 
 
 def _cancel_tree(view: View) -> str:
     id = view.path["id"]
-    outcome = "cancelled" if view.queue.cancel(id, children=True) else "have already ended"
-    return f"job {id} and its children {outcome}"
+    if not view.queue.cancel(id, children=True):
+        raise Unchanged(f"job {id} and its children have already ended")
+    return with_notes(f"job {id} and its children cancelled", [HANDLERS_GO_ON])
 
 
 def _delete_job(view: View) -> str:
     id = view.path["id"]
-    view.queue.cancel(id)
-    return f"job {id} deleted" if view.queue.failed.forget(id=id) else f"job {id} has already ended"
+    if not view.queue.cancel(id):  # it may have failed, with an error that nobody has seen
+        raise Unchanged(f"job {id} has already ended, so it was not deleted")
+    notes = _notes_if_running(view, id)
+    if not view.queue.failed.forget(id=id):
+        raise Unchanged(f"job {id} was retried or deleted meanwhile")
+    return with_notes(f"job {id} deleted", notes)
+
+
+def _notes_if_running(view: View, id: int) -> list[str]:
+    cancelled = view.queue.failed.get(id)
+    return [HANDLERS_GO_ON] if cancelled is not None and cancelled.worker else []
 
 
 def _cancel_batch(view: View) -> str:
     id = view.path["id"]
-    return f"batch {id} cancelled" if view.queue.batches.cancel(id) else f"batch {id} has already ended"
+    if not view.queue.batches.cancel(id):
+        raise Unchanged(f"batch {id} has already ended")
+    return f"batch {id} cancelled. Members that have not started are skipped when a worker reaches them"
 
 
 def _pause_queue(view: View) -> str:
     view.queue.pause(view.path["name"])
-    return f"queue {view.path['name']} paused"
+    return f"queue {view.path['name']} paused. Its jobs may start for two more seconds, and running ones go on"
 
 
 def _resume_queue(view: View) -> str:
-    view.queue.resume(view.path["name"])
+    if not view.queue.resume(view.path["name"]):
+        raise Unchanged(f"queue {view.path['name']} was not paused")
     return f"queue {view.path['name']} resumed"
 
 

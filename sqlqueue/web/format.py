@@ -24,11 +24,9 @@ from sqlqueue._admin.jobs.display import (
     timestamp_of,
     waits_for_ever,
 )
-from sqlqueue._database.connections.reporting import OutOfTime
 from sqlqueue._model.text.public_names import with_public_names
-from sqlqueue.errors import SqlQueueError
 
-__all__ = ["FILTERS", "describe_error", "escape_overrides", "plural", "with_notes"]
+__all__ = ["FILTERS", "escape_overrides", "plural", "with_notes"]
 
 OVERRIDES = re.compile("[\u202a-\u202e\u2066-\u2069]")  # they change the direction of the text that follows them
 
@@ -56,15 +54,6 @@ def plural(count: int, noun: str) -> str:
     Write a count with its noun: 1 job, 2,000 jobs.
     """
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
-def describe_error(error: Exception) -> str:
-    """
-    Say what went wrong, without the driver's message: it may name hosts and users.
-    """
-    if isinstance(error, OutOfTime):
-        return "the database took too long; the command line has no time limit"
-    return str(error) if isinstance(error, SqlQueueError) else "the database is unreachable or refused the request"
 
 
 def _dotted(name: str) -> Markup:

@@ -25,9 +25,10 @@ from sqlqueue._features.steps.children import is_of_join, parent_of
 
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
+from .problems import NotFound
 from .retry_page import retry_page
 from .schedules import schedules_page
-from .view import PAGE_SIZE, NotFound, Page, Rendering, View
+from .view import PAGE_SIZE, Page, Rendering, View
 
 __all__ = ["PAGES", "queue_rows"]
 
@@ -94,10 +95,19 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
                 "age": row.oldest_due and (moment - row.oldest_due).total_seconds() - counted_ago,
                 "rate": done.get(name, 0) / ((moment - since) / timedelta(minutes=1)),
                 "paused": name in paused,
-                "unserved": row.total and not any(name in (worker.queues or (name,)) for worker in workers),
+                "unserved": row.total and _why_unserved(name, workers),
             }
         )
     return {"queues": rows, "or_more": "+" if exact is None else ""}
+
+
+def _why_unserved(queue: str, workers: list[WorkerInfo]) -> str | None:
+    serving = [worker for worker in workers if queue in (worker.queues or (queue,))]
+    if not serving:
+        return "no worker"
+    if all(worker.stopping for worker in serving):
+        return "only stopping workers"
+    return "no healthy worker" if all(worker.stopping or worker.trouble for worker in serving) else None
 
 
 def _failed_by_queue(connection: sa.Connection, tables: Tables) -> dict[str, int]:
@@ -128,6 +138,7 @@ def _performance(view: View) -> Rendering:
 
 def _batches(view: View) -> Rendering:
     listed = _list_batches(view, view.integer("inside"), view.integer("before_id"))
+    view.require_rows(listed["batches"])
     return "batches.html", {"title": "Batches", "live": True, **listed}
 
 

@@ -22,7 +22,8 @@ from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue.errors import SqlQueueError
 
 from .format import with_notes
-from .view import NotFound, Rendering, View
+from .problems import NotFound, Unchanged
+from .view import Rendering, View, typed_text
 
 __all__ = ["has_fields", "retry_page", "retry_with_changes"]
 
@@ -78,8 +79,9 @@ def retry_with_changes(view: View) -> Rendering | str:
     Retry a failed job as its form says. Returns a message, or the form again if it is refused.
     """
     id = view.path["id"]
+    too_late = Unchanged(f"job {id} was retried or deleted meanwhile, so nothing was changed")
     if (job := view.queue.lookup(id)) is None or job.state != "failed":
-        return f"job {id} was retried or deleted meanwhile, so nothing was changed"
+        raise too_late
     changes = _changes(view.typed, list(_fields(job, view.parts.registry)))
     failed_at = parse_timestamp(view.parameters.get("failed_at", ""), "failed_at")
     try:
@@ -89,7 +91,7 @@ def retry_with_changes(view: View) -> Rendering | str:
             raise
         return retry_page(view, str(error))
     if retried is None:
-        return f"job {id} was retried or deleted meanwhile, so nothing was changed"
+        raise too_late
     _, report = retried
     return with_notes(f"job {id} retried {changes.describe()}", report.notes())
 
@@ -138,7 +140,7 @@ def _changes(typed: Mapping[str, str], fields: list[Field]) -> RetryChanges:
     unset = [field.name for field in fields if f"unset:{field.name}" in typed]
     arguments = {}
     for field in fields:
-        text = typed.get(f"value:{field.name}", field.text)
+        text = typed_text(typed.get(f"value:{field.name}", field.text))
         may_be_empty = field.text != "" and field.name not in unset
         if (text.strip() or may_be_empty) and not _is_same_json(text, field.text):
             arguments[field.name] = TypedText(text)

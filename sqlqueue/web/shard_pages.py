@@ -10,9 +10,9 @@ from typing import Any
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.shards import COUNT_TIME_LIMIT, ask_shards
 
-from .format import describe_error
 from .job_pages import list_jobs
 from .pages import PAGES, queue_rows
+from .problems import report_error
 from .view import Page, Rendering, View
 
 __all__ = ["ALL_SHARDS_PAGES"]
@@ -60,7 +60,7 @@ def _ask(
         return ask(shard) | {"left_out": shard.left_out}
 
     answers = ask_shards(view.parts.shards, run)
-    errors = {name: describe_error(answer) for name, answer in answers.items() if isinstance(answer, Exception)}
+    errors = {name: report_error(answer) for name, answer in answers.items() if isinstance(answer, Exception)}
     return {name: answer for name, answer in answers.items() if not isinstance(answer, Exception)}, errors
 
 

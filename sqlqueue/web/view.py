@@ -4,7 +4,7 @@ What a page is given: the request's parameters, and queries with a time limit an
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sized
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
@@ -21,7 +21,9 @@ from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue._queue import Queue, QueueParts, parts_of
 from sqlqueue.errors import OptionError
 
-__all__ = ["FILTER_FIELDS", "PAGE_SIZE", "NotFound", "Page", "Rendering", "View", "parse_integer"]
+from .problems import PastLastPage
+
+__all__ = ["FILTER_FIELDS", "PAGE_SIZE", "POSITION_FIELDS", "Page", "Rendering", "View", "parse_integer", "typed_text"]
 
 T = TypeVar("T")
 Rendering: TypeAlias = tuple[str, dict[str, Any]]
@@ -31,6 +33,7 @@ Page: TypeAlias = Callable[["View"], Rendering]
 PAGE_SIZE = 50
 TIME_LIMIT = 5.0
 PATIENT_TIME_LIMIT = 120.0
+POSITION_FIELDS = ("before_id", "before_time", "offset")
 FILTER_FIELDS = (
     "state",
     "q",
@@ -49,12 +52,6 @@ FILTER_FIELDS = (
 )
 
 
-class NotFound(Exception):
-    """
-    The requested job, batch or page does not exist.
-    """
-
-
 class View:
     """
     The parameters of one request, and its access to the database.
@@ -71,6 +68,8 @@ class View:
         self.left_out: list[str] = []
         """The parts of the page that timed out."""
         self.cache_age: float = 0.0
+        self.is_refresh = False
+        """Whether a page that is already shown has sent the request."""
         self._cache = cache
 
     def of_shard(self, name: str) -> View:
@@ -110,6 +109,13 @@ class View:
         """
         return self.attempt(what, partial(self.read, operation), cached=True)
 
+    def require_rows(self, rows: Sized) -> None:
+        """
+        Send the user to a list's first page if a later one is empty, as after its rows were deleted.
+        """
+        if not rows and not self.left_out and self.parameters.keys() & POSITION_FIELDS:
+            raise PastLastPage
+
     def integer(self, name: str) -> int | None:
         return parse_integer(self.parameters[name], name) if name in self.parameters else None
 
@@ -140,6 +146,13 @@ class View:
             key = check_search_text(given["key"], "key")
             values["key"] = key if "name" in given else Key(key)
         return JobFilter(**values | fixed)
+
+
+def typed_text(text: str) -> str:
+    """
+    A field's value without what the browser and the Enter key add: carriage returns, and outer line breaks.
+    """
+    return text.replace("\r\n", "\n").strip("\n")
 
 
 def parse_integer(text: str, name: str) -> int:

@@ -4,6 +4,8 @@ The buttons that end the wait of a job. Each returns a message for the user and 
 
 from __future__ import annotations
 
+from functools import partial
+
 import sqlalchemy as sa
 
 from sqlqueue._admin.controls import lock_open_waits
@@ -11,8 +13,11 @@ from sqlqueue._admin.jobs.display import why_not_run
 from sqlqueue._features.steps.signals import lock_row, mailbox_key
 from sqlqueue._model.arguments.typed_values import parse_value
 from sqlqueue._model.runs.steps import Kind
+from sqlqueue.errors import SqlQueueError
 
-from .view import View
+from .job_pages import job_page
+from .problems import Unchanged
+from .view import Rendering, View, typed_text
 
 __all__ = ["run_job", "send_value"]
 
@@ -20,22 +25,31 @@ __all__ = ["run_job", "send_value"]
 def run_job(view: View) -> str:
     id = view.path["id"]
     if (name := view.typed.get("sleep")) is not None:
-        if view.parts.admin.controls.end_sleep(id, lambda sleep: sleep.name == name):
-            return f"job {id} is due now"
-        return f"nothing was changed, because job {id} is not in this sleep any more"
-    if view.queue.run_now(id, skip_wait="skip_wait" in view.parameters):
-        return f"job {id} is due now"
-    return f"nothing was changed: {why_not_run(id, view.queue.lookup(id))}"
+        if not view.parts.admin.controls.end_sleep(id, lambda sleep: sleep.name == name):
+            raise Unchanged(f"nothing was changed, because job {id} is not in this sleep any more")
+    elif not view.queue.run_now(id):
+        raise Unchanged(f"nothing was changed: {why_not_run(id, view.queue.lookup(id))}")
+    return f"job {id} is due now"
 
 
-def send_value(view: View) -> str:
+def send_value(view: View) -> Rendering | str:
     """
-    Send a signal, or post to a mailbox, if the job still has the wait that its page showed.
+    Send a signal, or post to a mailbox. If the value is refused, show the job's page with what was typed.
+    """
+    try:
+        return _send(view)
+    except SqlQueueError as error:
+        return job_page(view, problem=f"nothing was sent: {error}")
+
+
+def _send(view: View) -> str:
+    """
+    Send the value if the job still has the wait that its page showed.
 
     The message names neither the key nor the value, because it is logged.
     """
     id = view.path["id"]
-    text = view.typed.get("value", "")
+    text = typed_text(view.typed.get("value", ""))
     value = parse_value(text, "the value") if text.strip() else None
     job = view.queue.lookup(id)
     waits = () if job is None else job.waits
@@ -43,21 +57,22 @@ def send_value(view: View) -> str:
     wait = next((wait for wait in waits if (wait.kind, wait.name) == shown), None)
     too_late = f"nothing was sent, because job {id} is not waiting for this value any more"
     if wait is None or wait.kind not in (Kind.SIGNAL, Kind.RECEIVE):
-        return too_late
+        raise Unchanged(too_late)
 
-    def send(connection: sa.Connection) -> str:
-        if wait.mailbox is not None:
-            # Unlike a signal's key, a mailbox would accept the value of a concurrent request too.
-            tables = view.parts.database.tables
-            lock_row(connection, tables, mailbox_key(wait.mailbox), wait.mailbox)  # before the job, as in any post
-            if not any((other.kind, other.name) == shown for other in lock_open_waits(connection, tables, id)):
-                return too_late
-            view.queue.post(connection, wait.mailbox, value)
-            return f"value posted to the mailbox of job {id}"
-        return {
-            "accepted": f"signal sent to job {id}",
-            "duplicate": f"nothing was sent, because job {id} has just received another signal",
-            "late": f"the signal is late, because the wait of job {id} has just timed out",
-        }[view.queue.signal(connection, wait.name, value)]
+    def post(connection: sa.Connection, mailbox: str) -> None:
+        # Unlike a signal's key, a mailbox would accept the value of a concurrent request too.
+        tables = view.parts.database.tables
+        lock_row(connection, tables, mailbox_key(mailbox), mailbox)  # before the job, as in any post
+        if not any((other.kind, other.name) == shown for other in lock_open_waits(connection, tables, id)):
+            raise Unchanged(too_late)
+        view.queue.post(connection, mailbox, value)
 
-    return view.parts.database.write(send)
+    if wait.mailbox is not None:
+        view.parts.database.write(partial(post, mailbox=wait.mailbox))
+        return f"value posted to the mailbox of job {id}"
+    match view.parts.database.write(lambda connection: view.queue.signal(connection, wait.name, value)):
+        case "duplicate":
+            raise Unchanged(f"nothing was sent, because job {id} has just received another signal")
+        case "late":
+            raise Unchanged(f"the signal is late, because the wait of job {id} has just timed out")
+    return f"signal sent to job {id}"

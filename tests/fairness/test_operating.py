@@ -88,7 +88,7 @@ def test_each_key_shows_how_long_its_oldest_due_job_has_waited(queue, database):
     assert [row["oldest_due_seconds"] and row["oldest_due_seconds"] // 3600 for row in keys] == [5, 3, None]
     assert datetime.fromisoformat(keys[0]["oldest_due"]) < datetime.now(UTC) - timedelta(hours=5)
     assert [line.split()[7:] for line in done("jobs", "keys", "--url", database.url).splitlines()[1:]] == [["5", "h"], ["3", "h"], ["-"]]
-    section = TestClient(dashboard(queue, read_only=True)).get("/").text.partition("Fair keys")[2]
+    section = TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True)).get("/").text.partition("Fair keys")[2]
     assert [age.strip() for age in re.findall('data-label="Oldest due">([^<]*)', section)] == ["5 h", "3 h", "–"]
 
 

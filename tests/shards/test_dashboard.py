@@ -34,7 +34,11 @@ def open_dashboard(deploy, monkeypatch):
 
         def open_dashboard(**others):
             deploy(**others)
-            return TestClient(Starlette(routes=[Mount("/admin", dashboard(stack.enter_context(shop.create()), read_only=True))]))
+            return TestClient(
+                Starlette(
+                    routes=[Mount("/admin", dashboard(stack.enter_context(shop.create()), authorize=lambda request: "ann", read_only=True))]
+                )
+            )
 
         yield open_dashboard
 

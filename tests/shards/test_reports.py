@@ -258,4 +258,7 @@ def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue
         assert [app.shard(name).failed.count() for name in ("eu", "us")] == [1, 2]
         paths = ("shards/eu/", "shards/eu/static/style.css", "shards/asia/", "shards/ue/", "jobs/2")
         assert [client.get(f"/admin/{path}").status_code for path in paths] == [200, 200, 503, 404, 404]
-        assert TestClient(dashboard(app.shard("eu"), read_only=True)).get("/shards/us/jobs/2").status_code == 404
+        assert (
+            TestClient(dashboard(app.shard("eu"), authorize=lambda request: "ann", read_only=True)).get("/shards/us/jobs/2").status_code
+            == 404
+        )

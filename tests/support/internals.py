@@ -23,7 +23,7 @@ from sqlqueue._admin.failed import failed_queries as failed_jobs
 from sqlqueue._admin.storage.pruning import prune_keys
 from sqlqueue._admin.storage.reencryption import reencrypt
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
-from sqlqueue._admin.workers.worker_rows import Idle, register_worker
+from sqlqueue._admin.workers.worker_rows import Idle, register_worker, report_stopping
 from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.crash_recovery import Quarantine, quarantine_of
@@ -354,6 +354,7 @@ __all__ = [
     "renew_leases",
     "renewing",
     "report_cache",
+    "report_stopping",
     "request_stop",
     "retry_or_fail",
     "revocation_key",

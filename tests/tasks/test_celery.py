@@ -502,7 +502,7 @@ def test_the_commands_and_the_dashboard_show_a_task_and_retry_it(app, queue, mon
     result = app.task(name="shop.ship")(lambda order_id: orders[order_id]).delay(4711)
     queue.drain()
     id = str(queue.failed.list()[0].id)
-    with TestClient(dashboard(queue, read_only=True)) as client:
+    with TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True)) as client:
         pages = [client.get(f"/jobs/{id}").text, run("jobs", "show", id, "--arguments", "--app", "shop:queue").output]
     for page in pages:
         assert ["shop.ship" in page, "order_id" in page, "4711" in page, "$message" in page] == [True, True, True, False]

@@ -5,10 +5,12 @@ A browser, and a page of the dashboard in it.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import socket
 import threading
 from collections.abc import Iterator
+from urllib.parse import quote
 
 import pytest
 import uvicorn
@@ -38,15 +40,26 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture
-def page(browser: Browser, queue: Queue) -> Iterator[Page]:
+def prefix():
+    return "/queue"
+
+
+@pytest.fixture
+def has_scripts():
+    return True
+
+
+@pytest.fixture
+def page(browser: Browser, queue: Queue, prefix: str, has_scripts: bool) -> Iterator[Page]:
     """A page of the dashboard, which is a part of another application."""
     app = FastAPI()
-    app.mount("/queue", dashboard(queue, authorize=lambda request: "ann"))
+    app.mount(prefix, dashboard(queue, authorize=lambda request: "ann"))
     with socket.create_server(("127.0.0.1", 0)) as listening:
         server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
         thread.start()
-        context = browser.new_context(base_url=f"http://127.0.0.1:{listening.getsockname()[1]}/queue/")
+        base_url = f"http://127.0.0.1:{listening.getsockname()[1]}{quote(prefix)}/"
+        context = browser.new_context(base_url=base_url, java_script_enabled=has_scripts)
         page, problems = context.new_page(), list[str]()
         page.on("console", lambda message: problems.append(message.text) if message.type == "error" else None)
         page.on("pageerror", lambda error: problems.append(str(error)))
@@ -55,7 +68,7 @@ def page(browser: Browser, queue: Queue) -> Iterator[Page]:
         context.close()
         server.should_exit = True
         thread.join()
-    assert [problem for problem in problems if "404" not in problem and "ERR_CONNECTION_REFUSED" not in problem] == []
+    assert [problem for problem in problems if not re.search("404|503|ERR_CONNECTION_REFUSED", problem)] == []
 
 
 @pytest.fixture(autouse=True)

@@ -19,6 +19,7 @@ from starlette.testclient import TestClient
 from sqlqueue import Queue, Sensitive
 from sqlqueue.testing import Clock
 from sqlqueue.web import bulk, dashboard, pages, view
+from sqlqueue.web.selections import pack_ids
 from tests.support.cli import done
 from tests.support.internals import register_worker, report_cache, tables_of
 from tests.support.large_tables import fill
@@ -37,11 +38,15 @@ def ask(client: TestClient, **form: Any) -> str:
     return str(client.post("/jobs/change", data={"token": client.get("/workers").cookies["sqlqueue_token"], **form}).text)
 
 
+def submit(client, page, **more):
+    form = {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page)}
+    return client.post("/jobs/change", data=form | more).text
+
+
 def confirm(client: TestClient, page: str, **more: str) -> str:
     """Submit the form until the action has ended, as a browser without JavaScript."""
     while 'id="bulk"' in page:
-        form = {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page)}
-        page, more = client.post("/jobs/change", data=form | more).text, {}
+        page, more = submit(client, page, **more), {}
     return page
 
 
@@ -57,15 +62,89 @@ def test_only_the_jobs_that_were_counted_are_changed(client: TestClient, queue: 
     assert [job.id for job in queue.failed.list()] == [late]
 
 
+@pytest.mark.parametrize("action", ["cancel", "run"])
+def test_a_job_that_comes_to_match_does_not_replace_a_counted_one(client, queue, engine, action):
+    state, delay = ("pending", 0) if action == "cancel" else ("delayed", 600)
+    queue.job(name="a")(lambda: None)
+    (older,) = push(queue, "a", delay=600 - delay)
+    counted = [id for _ in range(3) for id in push(queue, "a", delay=delay)]
+    question = ask(client, do=action, state=state)
+    if action == "cancel":
+        queue.run_now(older)
+    else:
+        queue.release(queue.claim()[0], delay=600)
+    assert "3 jobs" in confirm(client, question)
+    assert [(job.id, job.state) for job in queue.search("", state=state)] == [(older, state)]
+    assert {queue.lookup(id).state for id in counted} == {"failed" if action == "cancel" else "pending"}
+
+
+def test_a_counted_job_that_has_started_is_not_cancelled(client, queue, engine):
+    put(engine, queue, 3)
+    question = ask(client, do="cancel", state="pending")
+    (started,) = queue.claim()
+    assert "2 jobs cancelled; 1 had changed meanwhile or were locked.<" in confirm(client, question)
+    assert queue.lookup(started.id).state == "running"
+    assert "1 job cancelled. A running async or isolated handler stops" in confirm(client, ask(client, do="cancel", state="running"))
+
+
+def test_a_later_step_does_not_retry_the_next_copy_of_a_unique_job(client, queue, monkeypatch):
+    monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
+    runs = []
+    unique, other = (queue.job(name=name, unique=name == "unique")(lambda name: runs.append(name)) for name in ("unique", "other"))
+    for job in (unique, other, unique):
+        queue.cancel(job.enqueue_now(job.name).id)
+    page = submit(client, ask(client, reason="cancelled"), rate="19")
+    queue.drain()
+    assert "2 jobs retried. 1 job stays failed, because another job has its unique key" in confirm(client, page)
+    queue.drain()
+    assert runs == ["unique", "other"]
+
+
+@pytest.mark.parametrize("action", ["retry", "forget", "cancel", "run"])
+def test_a_confirmation_that_is_sent_again_to_another_server_changes_nothing(client, queue, engine, action):
+    ids = put(engine, queue, 2)
+
+    def restore():
+        queue.failed.retry(id=ids)
+        for delivery in queue.claim(limit=2):
+            queue.fail(delivery, "no") if action in ("retry", "forget") else queue.release(delivery, delay=600)
+
+    restore()
+    question = ask(client, do=action, id=ids)
+    assert "2 jobs " in confirm(client, question)
+    restore()
+    before = queue.search("")
+    other = TestClient(dashboard(queue, authorize=lambda request: "ann"), cookies=client.cookies)
+    assert "This form had already been sent" in confirm(other, question)
+    assert queue.search("") == before
+
+
+@pytest.mark.any_database
+def test_an_action_takes_the_oldest_jobs_if_too_many_match(client, queue, engine, monkeypatch):
+    monkeypatch.setattr(bulk, "MAX_SELECTED", 60)
+    ids = fill(engine, queue, "failed", 61)
+    question = ask(client, do="forget", all="yes")
+    assert "This takes the oldest 60" in question
+    assert "60 jobs deleted." in confirm(client, question)
+    assert [job.id for job in queue.failed.list()] == [ids[-1]]
+
+
+@pytest.mark.any_database
+@pytest.mark.parametrize("jobs", ["x", "eJw=", "\u00e4", pack_ids([]), pack_ids([2**70]), pack_ids([-1])])
+@pytest.mark.parametrize("action", ["retry", "run"])
+def test_a_damaged_list_of_jobs_is_refused(client, action, jobs):
+    assert "list of jobs is damaged" in ask(client, do=action, jobs=jobs)
+
+
 @pytest.mark.parametrize("action", ["retry", "forget"])
 def test_a_selected_job_that_has_failed_again_is_left(client: TestClient, queue: Queue, engine: sa.Engine, action: str) -> None:
     ids = put(engine, queue, 2)
     assert all(map(queue.cancel, ids))
     Clock(queue).advance(1)
-    form = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', ask(client, do=action, id=ids)))
+    question = ask(client, do=action, id=ids)
     queue.failed.retry(id=ids[1])
     queue.cancel(ids[1])
-    assert "1 had changed meanwhile" in ask(client, **form | {"id": ids})
+    assert "1 had changed meanwhile" in confirm(client, question)
     assert [job.id for job in queue.failed.list()] == ids[1:]
 
 
@@ -140,9 +219,9 @@ def test_a_retry_of_all_matching_jobs_skips_the_cancelled_ones(
 def test_only_a_retry_that_mixes_in_cancelled_jobs_offers_to_skip_them(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
     ids = fail_and_cancel(queue, engine, 3)
     for form in ({"do": "forget", "all": "yes"}, {"reason": "exception"}, {"reason": "cancelled"}, {"id": ids[1:3]}):
-        assert "skip_cancelled" not in ask(client, **form)
+        assert "cancelled job" not in ask(client, **form)
     assert "Skip the 1 cancelled job " in ask(client, id=ids[:2])
-    assert "1 job retried; 1 cancelled job skipped." in ask(client, id=ids[:2], total=2, skip_cancelled="yes")
+    assert "1 job retried; 1 cancelled job skipped." in confirm(client, ask(client, id=ids[:2]), skip_cancelled="yes")
     assert "2 jobs retried; 2 cancelled jobs skipped." in confirm(client, ask(client, all="yes"))
     assert "1 job retried." in ask(client, id=ids[0])
     assert "1 job retried." in confirm(client, ask(client, reason="cancelled"))

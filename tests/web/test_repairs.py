@@ -19,6 +19,7 @@ from starlette.testclient import TestClient
 from sqlqueue import Fail, Fixed, JobContext, Sensitive
 from sqlqueue.celery import attach
 from sqlqueue.web import dashboard
+from tests.support.dashboard import outage
 from tests.support.internals import register_worker, tables_of
 from tests.support.steps import failing, send, start, statuses
 
@@ -146,6 +147,52 @@ def test_a_field_that_is_emptied_becomes_an_empty_string(page, queue, parcel):
     assert queue.arguments(id)["note"] == ""
 
 
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        (' "handle with care" ', "handle with care"),
+        ('\n"handle with care"\n', "handle with care"),
+        ('\u00a0"handle with care"', "handle with care"),
+        ('"handle\nwith care"', "handle\nwith care"),
+        ("handle\nwith care\n", "handle\nwith care"),
+        ('a "fragile" parcel', 'a "fragile" parcel'),
+    ],
+)
+def test_a_string_is_stored_without_its_quotes_and_carriage_returns(page, queue, parcel, typed, stored):
+    id, _ = parcel
+    queue.failed.retry(id=id, arguments={"note": "long " * 20})
+    queue.drain()
+    page.goto(f"failed/{id}/retry")
+    page.locator("textarea[name='value:note']").fill(typed)
+    page.locator("#proceed").click()
+    expect(page.get_by_role("status")).to_contain_text("retried with a new value for 'note'.")
+    assert queue.arguments(id)["note"] == stored
+
+
+def test_curly_quotes_around_a_string_are_refused(page, queue, parcel):
+    page.goto(f"failed/{parcel[0]}/retry")
+    page.locator("[name='value:note']").fill("\u201cfragile\u201d")
+    page.locator("#proceed").click()
+    expect(page.get_by_role("alert")).to_contain_text('write "fragile" for the JSON value')
+
+
+def test_what_was_typed_outlasts_an_outage_but_a_secret_is_asked_for_again(page, queue, parcel):
+    id, calls = parcel
+    page.goto(f"failed/{id}/retry")
+    page.get_by_role("textbox", name="parts").fill("2")
+    page.locator("[name='value:token']").fill("hunter2")
+    with outage():
+        page.locator("#proceed").click()
+        expect(page.get_by_role("alert")).to_contain_text("The change is not confirmed")
+    look_at(page, "outage")
+    assert "hunter" not in page.content()
+    page.locator("[name='value:token']").fill("hunter3")
+    page.get_by_role("button", name="Try again").click()
+    expect(page.get_by_role("status")).to_contain_text("retried with a new value for 'parts', 'token'.")
+    queue.drain()
+    assert calls[1] == (7, 2, "hunter3", "Storgata 1", "", 99)
+
+
 def test_a_form_about_an_earlier_failure_changes_nothing(page, queue, parcel):
     id, _ = parcel
     page.goto(f"failed/{id}/retry")
@@ -153,7 +200,7 @@ def test_a_form_about_an_earlier_failure_changes_nothing(page, queue, parcel):
     queue.drain()
     page.get_by_role("textbox", name="parts").fill("2")
     page.locator("#proceed").click()
-    expect(page.get_by_role("status")).to_contain_text("has changed since it was shown")
+    expect(page.get_by_role("alert")).to_contain_text("has changed since it was shown")
     assert (queue.lookup(id).state, queue.arguments(id)["order"]) == ("failed", 8)
 
 
@@ -217,7 +264,8 @@ def test_a_waiting_job_is_found_by_its_key_and_gets_its_signal(page, queue, capl
     page.clock.run_for(6000)
     expect(page.locator("#stale")).to_contain_text("while a value is being typed")
     page.get_by_role("button", name="Send the signal").click()
-    expect(page.get_by_role("status")).to_have_text('The value is nearly JSON: write false for the JSON value, or "False" for the string.')
+    expect(page.get_by_role("alert")).to_contain_text('is nearly JSON: write false for the JSON value, or "False" for the string.')
+    expect(page.get_by_label("Value for «approved:7»")).to_have_value("False")
     page.get_by_label("Value for «approved:7»").fill("false")
     page.get_by_role("button", name="Send the signal").click()
     expect(page.get_by_role("status")).to_have_text(f"Signal sent to job {id}.")
@@ -265,7 +313,7 @@ def test_running_many_jobs_says_which_of_them_wait(page, queue):
     for id in waiting:
         page.get_by_label(f"Select job {id}").check()
     page.get_by_role("button", name="Run selected").click()
-    expect(page.get_by_role("status")).to_contain_text("Nothing was changed, because these jobs wait")
+    expect(page.get_by_role("alert")).to_contain_text("Nothing was changed, because these jobs wait")
     page.get_by_role("button", name="Run all matching").click()
     page.get_by_label("End the sleep of the 1 sleeping job").check()
     page.locator("#proceed").click()
@@ -283,7 +331,7 @@ def test_the_new_forms_have_the_protections_of_the_others(queue, parcel):
     }
     before = queue.search("")
     for options, headers, has_token in (
-        ({"read_only": True}, {}, True),
+        ({"authorize": lambda request: "ann", "read_only": True}, {}, True),
         ({"authorize": lambda request: request.method == "GET"}, {}, True),
         ({"authorize": lambda request: "ann"}, {}, False),
         ({"authorize": lambda request: "ann"}, {"sec-fetch-site": "cross-site"}, True),
@@ -317,7 +365,7 @@ def test_an_id_or_a_key_is_found_in_a_table_that_takes_too_long(queue, monkeypat
     id = start(queue, lambda context: context.wait_for("paid:7"))
     queue.drain()
     monkeypatch.setattr("sqlqueue.web.view.TIME_LIMIT", 0)
-    client = TestClient(dashboard(queue, read_only=True))
+    client = TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True))
     for text in ("paid:7", f"#{id}"):
         answer = client.get("/jobs", params={"q": text}).text
         assert (f'id="job-{id}"' in answer, "Left out" in answer) == (True, True)

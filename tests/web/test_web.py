@@ -16,12 +16,10 @@ from sqlalchemy import Engine
 from starlette.testclient import TestClient
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from sqlqueue import Fail, Key, OptionError, Queue, batch
+from sqlqueue import Fail, Key, Queue, batch
 from sqlqueue.web import dashboard
-from tests.support.cli import refused
 from tests.support.internals import scheduler_of
 from tests.support.rows import put
-from tests.support.servers import Database
 from tests.support.workers import Gate, eventually, push, working
 
 ATTACK = "<script>document.title='attacked'</script>"
@@ -128,6 +126,8 @@ def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer:
     assert "1 job retried." in loaded(page).inner_text("[role=status]")
     page.get_by_label(re.compile(r"Select job")).first.check()
     page.get_by_role("button", name="Delete selected").click()
+    page.get_by_role("button", name="Delete 1 job").click()
+    expect(page.get_by_role("status")).to_have_text("1 job deleted.")
     assert queue.failed.count(name="fail") == 4
     page.locator("#failed-change, [id^=retry-group]").first.click()
     page.get_by_role("button", name="Retry 4 jobs").click()
@@ -238,8 +238,6 @@ def test_forms_work_behind_a_proxy_that_rewrites_the_host(queue: Queue) -> None:
 
 @pytest.mark.databases("sqlite")
 def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
-    with pytest.raises(OptionError, match="authorize=…, a function that says who may use it, or read_only=True"):
-        dashboard(queue)
     queue.job(name="a")(lambda: None)
     (id,) = push(queue, "a", delay=600)
     users = {"ann": "ann"}
@@ -270,23 +268,17 @@ def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pyte
 def test_a_dashboard_that_is_read_only_changes_nothing(queue: Queue) -> None:
     queue.job(name="a")(lambda: None)
     (id,) = push(queue, "a", delay=600)
-    client = TestClient(dashboard(queue, read_only=True))
+    client = TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True))
     page = client.get(f"/jobs/{id}")
     assert page.status_code == 200
     assert "<button" not in page.text
     assert client.post(f"/jobs/{id}/cancel", data={"token": client.cookies["sqlqueue_token"]}).status_code == 403
 
 
-def test_a_database_that_does_not_answer_is_a_page(queue: Queue, engine: Engine) -> None:
-    answer = TestClient(dashboard(Queue(engine, prefix="missing_"), read_only=True)).get("/")
-    assert answer.status_code == 503
-    assert "the database is unreachable or refused the request" in answer.text
-
-
 @pytest.mark.databases("sqlite")
 def test_flask_serves_it_too(queue: Queue) -> None:
     app: Any = Flask("shop")
-    mounted: Any = dashboard(queue, read_only=True)
+    mounted: Any = dashboard(queue, authorize=lambda request: "ann", read_only=True)
     site: Any = ASGIMiddleware(mounted)
     app.wsgi_app = DispatcherMiddleware(app.wsgi_app, {"/queue": site})
     answer = app.test_client().get("/queue/jobs")
@@ -294,8 +286,3 @@ def test_flask_serves_it_too(queue: Queue) -> None:
     assert 'href="/queue/static/style.css?' in answer.text
     # Read the whole response. Otherwise its task keeps the file open, and fails whichever test collects it.
     assert app.test_client().get("/queue/static/style.css", buffered=True).status_code == 200
-
-
-@pytest.mark.databases("sqlite")
-def test_the_program_refuses_to_let_others_change_the_queue(database: Database) -> None:
-    assert "add --read-only" in refused(2, "web", "--host", "0.0.0.0", "--url", database.url)

@@ -4,6 +4,7 @@ From the text that a person has typed to the value of one argument.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from types import UnionType
@@ -19,6 +20,7 @@ from sqlqueue.errors import ArgumentError
 
 __all__ = ["TypedText", "read_argument", "takes_anything"]
 
+OPENING_QUOTE = re.compile(r'[\s\ufeff\u200b]*["\u201c\u201d\u201e]')
 HOW_TO_WRITE = "write it as «sqlqueue jobs show --arguments» shows such a value"
 
 
@@ -45,7 +47,7 @@ def read_argument(
         ArgumentError: the value does not fit.
         OptionError: the text looks like malformed JSON.
     """
-    is_quoted = typed.text.startswith('"')
+    is_quoted = OPENING_QUOTE.match(typed.text) is not None
     if unwrap(serializer.annotation) is str and not is_quoted:
         return typed.text
     what = f"the value of {shown_name(name)}"

@@ -20,6 +20,7 @@ from .serialization import DECODER
 
 __all__ = ["parse_value", "syntax_error"]
 
+TYPED_JSON = json.JSONDecoder(parse_constant=DECODER.parse_constant, strict=False)  # a string may have line breaks
 MAX_QUOTED = 200
 """An error repeats a text up to this length."""
 CONSTANTS = {"true": True, "false": False, "null": None, "none": None, "nil": None, "undefined": None}
@@ -42,7 +43,7 @@ def parse_value(text: str, name: str, *, quote: Callable[[str], str] | None = st
     if text in ("NaN", "Infinity", "-Infinity"):  # only Python's JSON has these
         return text
     with suppress(ValueError, RecursionError):
-        value: JSON = DECODER.decode(text)
+        value: JSON = TYPED_JSON.decode(text.lstrip("\ufeff\u200b").strip())
         return value
     if not _is_nearly_json(text):
         return text

@@ -5,17 +5,31 @@ const REFRESH_MS = 5000;
 const REFRESH_TIMEOUT_MS = 30000;
 const byId = (id) => document.getElementById(id);
 
+function buttonPlaces() {
+  return [...document.querySelectorAll("main button")].map((button) => [button.id, button.getBoundingClientRect().y]).join();
+}
+
+function ignoreClicks() {
+  document.body.classList.remove("guarded");
+  document.body.getAnimations(); // applies the removal, so that the animation starts again
+  document.body.classList.add("guarded");
+}
+
 async function replaceFrom(response, id) {
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html").getElementById(id);
   // 404 is an answer: the job on this page has finished.
   if (!fresh || !(response.ok || response.status === 404)) throw new Error(`status ${response.status}`);
   const focused = byId(id).contains(document.activeElement) && document.activeElement.id;
+  const places = buttonPlaces();
   if (!fresh.isEqualNode(byId(id))) byId(id).replaceWith(fresh);
+  if (buttonPlaces() !== places) ignoreClicks();
   if (focused) byId(focused)?.focus({ preventScroll: true });
 }
 
 async function load(url, id, signal) {
-  await replaceFrom(await fetch(url, { headers: { "X-Sqlqueue-Refresh": "1" }, signal }), id);
+  const response = await fetch(url, { headers: { "X-Sqlqueue-Refresh": "1" }, signal });
+  if (response.redirected) location.replace(response.url); // to a login, or from a page that has become empty
+  else await replaceFrom(response, id);
 }
 
 function isBeingTyped(input) {
@@ -37,7 +51,10 @@ async function keepFresh() {
         problem = "refreshing it failed, and is being retried";
       });
     }
-    if (!problem) loadedAt = new Date();
+    if (!problem) {
+      loadedAt = new Date();
+      if (!byId("note")?.matches(":hover")) byId("note")?.remove(); // it may not be true any more
+    }
     byId("stale").hidden = !problem;
     byId("stale").textContent = problem && `This page is stale: ${problem}. It was loaded at ${loadedAt.toISOString().slice(11, 19)} UTC.`;
   }
@@ -60,6 +77,7 @@ async function runBulkAction() {
     } while ("continue" in byId("bulk").dataset);
   } catch {
     byId("proceed").disabled = byId("interrupted").hidden = false;
+    byId("bulk").elements.token.value += "-"; // the step may have arrived, and "Continue" is no accidental repeat
   }
   window.onbeforeunload = null;
 }
@@ -80,12 +98,15 @@ document.addEventListener("click", (event) => {
   if (event.target === byId("leave")) window.onbeforeunload = null;
 });
 document.addEventListener("submit", (event) => {
-  const question = event.target.dataset.confirm;
+  const question = event.target.id !== "confirm" && event.target.elements.question?.value;
   if (event.target === byId("bulk")) {
     event.preventDefault();
     runBulkAction();
   } else if (question && !confirm(question)) {
     event.preventDefault();
+  } else if (event.target.method === "post") {
+    if (question) event.target.append(Object.assign(document.createElement("input"), { type: "hidden", name: "confirmed", value: "yes" }));
+    ignoreClicks();
   }
 });
 if (byId("tabs")?.dataset.load) load(byId("tabs").dataset.load, "tabs").catch(() => {}); // the tabs then stay without counts

@@ -29,7 +29,7 @@ def test_only_finished_jobs_and_statistics_need_version_2(fresh_database: Databa
         work_off(queue)
         (retrying,) = push(queue, "bad")
         queue.drain()
-        client = TestClient(dashboard(queue, read_only=True))
+        client = TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True))
         for path in ("/", "/jobs?q=bad", "/failed", f"/jobs/{failed}", f"/jobs/{retrying}"):
             assert "ZeroDivisionError" in client.get(f"{path}{'&' if '?' in path else '?'}patient=yes").text, path
         assert "<b>1</b> failed</span>" in client.get("/?patient=yes").text

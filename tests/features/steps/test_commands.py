@@ -57,7 +57,7 @@ def parent(shop):
 
 
 def page(queue, path):
-    return html.unescape(TestClient(dashboard(queue, read_only=True)).get(path).text)
+    return html.unescape(TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True)).get(path).text)
 
 
 def rewinding(id, name="up load"):

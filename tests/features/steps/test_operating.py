@@ -32,7 +32,7 @@ def timeline_of(command, id):
 
 
 def page(queue, path):
-    return TestClient(dashboard(queue, read_only=True)).get(path).text
+    return TestClient(dashboard(queue, authorize=lambda request: "ann", read_only=True)).get(path).text
 
 
 @pytest.mark.every_database

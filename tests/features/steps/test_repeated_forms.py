@@ -1,5 +1,5 @@
 """
-A form that ends a wait is sent twice, as by a double click or from a second tab. It must not end the next wait too.
+A form that ends a wait is sent from two tabs. It must not end the next wait too.
 """
 
 from __future__ import annotations
@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import html
 import re
+import secrets
 
 import pytest
 from starlette.testclient import TestClient
@@ -24,7 +25,12 @@ def client(shop):
 def form_in(page, text):
     """The hidden fields of the form that has this text."""
     (form,) = (form for form in re.findall(r"<form.*?</form>", page.text, re.DOTALL) if text in form)
-    return {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', form)}
+    fields = {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', form)}
+    return fields | {"confirmed": "yes"}
+
+
+def in_another_tab(form):
+    return form | {"token": form["token"] + secrets.token_hex()}
 
 
 def waits(queue, id):
@@ -51,7 +57,7 @@ def test_the_button_ends_only_the_sleep_that_its_page_has_shown(shop, client, fi
     shop.drain()
     form = form_in(client.get(f"/jobs/{id}"), "End its sleep")
     for answer in ("is due now", "is not in this sleep any more"):
-        page = client.post(f"/jobs/{id}/run", data=form)
+        page = client.post(f"/jobs/{id}/run", data=in_another_tab(form))
         assert waits(shop, id) == [second]
         assert answer in page.text
 
@@ -68,17 +74,8 @@ def test_the_button_ends_all_sleeps_at_once_but_no_later_backoff(shop, client):
     shop.drain()
     form = form_in(client.get(f"/jobs/{id}"), "End its sleep")
     for _ in range(2):
-        client.post(f"/jobs/{id}/run", data=form)
+        client.post(f"/jobs/{id}/run", data=in_another_tab(form))
         assert waits(shop, id) == ["upload"]
-
-
-@pytest.mark.parametrize("path", ["/jobs/{id}/run", "/jobs/change"])
-def test_a_form_of_release_0_6_ends_the_current_sleep(shop, client, path):
-    id = start(shop, sleep_twice)
-    shop.drain()
-    client.get("/")
-    client.post(path.format(id=id), data={"token": client.cookies["sqlqueue_token"], "skip_wait": "yes", "do": "run", "id": id})
-    assert waits(shop, id) == ["second"]
 
 
 def test_a_bulk_form_ends_only_the_sleeps_that_it_has_counted(shop, client):
@@ -90,7 +87,7 @@ def test_a_bulk_form_ends_only_the_sleeps_that_it_has_counted(shop, client):
     question = client.post("/jobs/change", data={"token": client.cookies["sqlqueue_token"], "do": "run", "all": "yes"})
     form = form_in(question, "End the sleep") | {"skip_wait": "yes"}
     for _ in range(2):
-        client.post("/jobs/change", data=form)
+        client.post("/jobs/change", data=in_another_tab(form))
         assert [waits(shop, id) for id in ids] == [["second"], ["paid", "second"]]
     assert upload.calls == 2
 
@@ -103,8 +100,8 @@ def test_two_requests_at_once_post_one_value(shop, client, monkeypatch, has_resu
     before = shop.lookup(id)
     with monkeypatch.context() as patch:  # both requests look at the job before either writes
         patch.setattr(Queue, "lookup", lambda self, id: before)
-        client.post(f"/jobs/{id}/signal", data=form)
+        client.post(f"/jobs/{id}/signal", data=in_another_tab(form))
         if has_resumed:
             assert statuses(shop.drain()) == ["released"]
-        assert "Nothing was sent" in client.post(f"/jobs/{id}/signal", data=form).text
+        assert "Nothing was sent" in client.post(f"/jobs/{id}/signal", data=in_another_tab(form)).text
     assert waits(shop, id) == ["second"]

@@ -373,7 +373,7 @@ def test_operators_search_list_and_retry_without_a_key(app, database, got):
     id = one.push(one.send.bind(77, "s3cret")).id
     assert keyless.queue.arguments(id) == {"user": 77, "token": "(sensitive)"}
     keyless.queue.cancel(id)
-    client = TestClient(dashboard(keyless.queue, read_only=True))
+    client = TestClient(dashboard(keyless.queue, authorize=lambda request: "ann", read_only=True))
     assert [f"/jobs/{id}" in client.get(f"/jobs?q={text}").text for text in ("user=77", "user=78", "s3cret")] == [True, False, False]
     assert "gAAAA" not in client.get(f"/jobs/{id}").text
     assert "user, token" in run("failed", "show", str(id), "--url", database.url).stdout
