@@ -178,6 +178,18 @@ def test_migrate_goes_on_after_a_shard_that_is_down(deploy, down, tmp_path):
     cli("status --shard new")
 
 
+@pytest.mark.databases("sqlite")
+def test_reencrypt_fails_while_one_shard_needs_the_old_key(deploy, monkeypatch):
+    old, new = (f"{letter * 42}A=" for letter in "bc")
+    monkeypatch.setenv("SHOP_KEYS", old)
+    cli("""push log_in {"password":"s3cret"} --shard eu""")
+    with shop.create() as app:
+        assert app.shard("eu").claim()
+    monkeypatch.setenv("SHOP_KEYS", f"{new} {old}")
+    assert cli("reencrypt", 1).stdout.endswith("total: rewritten 0, uses of encryption_keys[1] 1\n")
+    cli("reencrypt --shard us")
+
+
 @pytest.mark.databases("sqlite", "postgresql")
 def test_reencrypt_covers_all_shards_and_never_lets_a_key_go_for_one(deploy, down, monkeypatch):
     old, new = (f"{letter * 42}A=" for letter in "bc")

@@ -706,10 +706,10 @@ def test_an_old_key_is_needed_while_a_unique_key_is_held(app, reencrypt):
     plain.push(plain.send.options(unique=True).bind(1, "before"))
     first.push(first.send.options(unique=True).bind(1, "a"), first.send.options(unique=True, unique_for=600).bind(1, "b"))
     rotated.push(rotated.send.options(unique=True, delay=9000).bind(1, "c"))
-    output = reencrypt(rotated)
+    output = reencrypt(rotated, code=1)
     assert ("still needed by 0 rows and 2 unique keys" in output, "1 unique key from before encryption" in output) == (True, True)
     rotated.queue.drain()
-    assert "still needed by 0 rows and 1 unique key" in reencrypt(rotated)
+    assert "still needed by 0 rows and 1 unique key" in reencrypt(rotated, code=1)
     Clock(rotated.queue).advance(601)
     assert reencrypt(rotated).endswith("can be removed\n")
 
@@ -733,10 +733,20 @@ def test_reencrypt_leaves_running_and_locked_rows_and_counts_them(app, engine, r
     table = first.queue.metadata.tables["sqlqueue_jobs"]
     busy = 1 if engine.dialect.name == "sqlite" else 2
     with holding(engine, *[lock_of(table, table.c.id == ids[1])] * (busy - 1)):
-        report = reencrypt(rotated, "--json")
+        report = reencrypt(rotated, "--json", code=1)
     assert (report["rewritten"], report["busy"], report["old_keys"][0]["rows"]) == (3 - busy, busy, busy)
     first.queue.complete(running)
     assert reencrypt(rotated).endswith("can be removed\n")
+
+
+@once
+def test_reencrypt_fails_while_a_running_job_stays_in_plain_text(app, reencrypt):
+    plain = app()
+    plain.push(plain.send.bind(1, "s3cret"))
+    [running] = plain.queue.claim()
+    assert "skipped 1 row" in reencrypt(app(NEW), code=1)
+    plain.queue.complete(running)
+    reencrypt(app(NEW))
 
 
 def test_reencrypt_does_not_overwrite_a_replacement(app, reencrypt, got, monkeypatch):
@@ -766,7 +776,7 @@ def test_a_job_that_keeps_moving_out_of_the_way_is_still_counted(app, reencrypt)
             first.queue.failed.retry(id=id)
 
     sa.event.listen(own_database(rotated.queue).engine, "before_cursor_execute", dodge)
-    assert "is still needed by 1 row" in reencrypt(rotated)
+    assert "is still needed by 1 row" in reencrypt(rotated, code=1)
 
 
 @once
