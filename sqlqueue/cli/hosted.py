@@ -25,6 +25,7 @@ from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import Worker, health_of, request_stop, set_hosting, wait_for_tables
 from sqlqueue.errors import OptionError
 
+from .addresses import Address
 from .work import metrics_served, probes_served, work
 
 __all__ = ["HostedWorker", "native_queues", "set_up_loggers"]
@@ -64,8 +65,8 @@ class HostedWorker:
 
     def __init__(self, queue: Queue, queues: Collection[str], *, node: str | None = None, **defaults: Any) -> None:
         options = defaults | _read_options()
-        self.metrics_port: int | None = options.pop("metrics_port", None)
-        self.health_port: int | None = options.pop("health_port", None)
+        self.metrics_port: Address | None = options.pop("metrics_port", None)
+        self.health_port: Address | None = options.pop("health_port", None)
         self._is_patient = "wait_for_database" not in options and not options.get("stop_when_empty")
         shard = options.pop("shard", None)
         if queue.shards and shard is None:

@@ -5,17 +5,19 @@ What `--health-port` serves: `/live` and `/ready`.
 from __future__ import annotations
 
 import os
+import socket
 import socketserver
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
+from typing import Any
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.health import Health
 
-from .app import WrongUsage
+from .addresses import Address, binding
 
 __all__ = ["serving_probes"]
 
@@ -24,18 +26,16 @@ SHUTDOWN_POLL_SECONDS = 0.1
 
 
 @contextmanager
-def serving_probes(port: int, health: Callable[[], Health]) -> Iterator[None]:
+def serving_probes(address: Address, health: Callable[[], Health]) -> Iterator[None]:
     """
-    Serve `/live` and `/ready` on all interfaces during the block.
+    Serve `/live` and `/ready` during the block.
     """
-    try:
-        server = _Server(port, health)
-    except OSError as error:
-        raise WrongUsage(f"--health-port {port}: {error.strerror}") from None
+    with binding(address, "--health-port") as (family, socket_address):
+        server = _Server(family, socket_address, health)
     with server:
         start_thread("sqlqueue-probes", server.serve_forever, SHUTDOWN_POLL_SECONDS)
         try:
-            log.info("/live and /ready are served on port %d", server.server_address[1])
+            log.info("/live and /ready are served on %s", address.describe(server.server_address[1]))
             yield
         finally:
             server.shutdown()
@@ -50,8 +50,9 @@ class _Server(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, port: int, health: Callable[[], Health]) -> None:
-        super().__init__(("", port), _Handler)
+    def __init__(self, family: socket.AddressFamily, address: Any, health: Callable[[], Health]) -> None:
+        self.address_family = family
+        super().__init__(address, _Handler)
         self.health = health
 
 

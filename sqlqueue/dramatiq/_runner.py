@@ -19,6 +19,7 @@ from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.health import Health
 from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import health_of
+from sqlqueue.cli.addresses import Address
 from sqlqueue.cli.forks import METRICS_VARIABLE
 from sqlqueue.cli.hosted import HostedWorker, native_queues, set_up_loggers
 from sqlqueue.cli.work import metrics_served, probes_served
@@ -172,7 +173,7 @@ class Runner:
         hosted = self._hosted
         return Health("it is paused, or has no queue") if hosted is None else health_of(hosted.worker)
 
-    def _metrics_port(self) -> int | None:
+    def _metrics_port(self) -> Address | None:
         command = self._command
         port = self._configured.metrics_port
         if command is None or port is None:

@@ -126,7 +126,7 @@ def test_a_supervisor_is_ready_once_each_shard_is(host, port, options):
 
 
 def test_the_command_of_celery_answers_probes(host, port, monkeypatch):
-    monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", f"--health-port {port}")
+    monkeypatch.setenv("SQLQUEUE_WORKER_OPTIONS", f"--health-port 127.0.0.1:{port}")
     worker = host.python("-m", "celery", "-A", "tests.processes.celery_shop", "worker", "--without-mingle", "-c", "1")
     await_answer(port, "/ready", 200)
     assert worker.stop() == 0

@@ -166,7 +166,7 @@ def test_the_middleware_prometheus(shop):
 
 def test_one_process_serves_the_metrics_and_a_restart_ends_all(shop, queue):
     port = free_port()
-    main = shop.start("dramatiq shop -p 2 -t 1", f"--metrics-port {port}")
+    main = shop.start("dramatiq shop -p 2 -t 1", f"--metrics-port 127.0.0.1:{port}")
     shop.send("hold", notify_shutdown=True)
     shop.await_notes("held")
     shop.send("hold")
