@@ -299,3 +299,28 @@ CREATE INDEX sqlqueue_signals_state ON sqlqueue_signals (state, sent_at);
 CREATE INDEX sqlqueue_signals_expires_at ON sqlqueue_signals (expires_at);
 
 UPDATE sqlqueue_controls SET value='4' WHERE sqlqueue_controls.name = 'schema_version';
+
+DO $$ DECLARE held record; revoked text; BEGIN FOR held IN
+    WITH api AS (SELECT oid, rolname FROM pg_roles WHERE rolname = ANY(ARRAY['anon', 'authenticated', 'anonymous', 'web_anon'])),
+    tables AS (SELECT oid FROM pg_class, unnest(ARRAY['sqlqueue_jobs', 'sqlqueue_failed_jobs', 'sqlqueue_keys', 'sqlqueue_workers', 'sqlqueue_controls', 'sqlqueue_turns', 'sqlqueue_batches', 'sqlqueue_batch_changes', 'sqlqueue_schedules', 'sqlqueue_history', 'sqlqueue_two_phase_commit', 'sqlqueue_finished_jobs', 'sqlqueue_job_stats', 'sqlqueue_stored_schedules', 'sqlqueue_steps', 'sqlqueue_signals']) AS name
+        WHERE oid = to_regclass(quote_ident(name)) AND NOT relrowsecurity),
+    relations AS (SELECT oid AS id, oid AS table_id FROM tables
+        UNION SELECT objid, refobjid FROM tables JOIN pg_depend ON refobjid = tables.oid
+            JOIN pg_sequence ON seqrelid = objid WHERE classid = CAST('pg_class' AS regclass)),
+    grants AS (SELECT id, table_id, rolname, bool_and(privilege_type = 'INSERT') AS only_inserts,
+            bool_and(pg_has_role(relowner, 'USAGE') AND (grantor = relowner OR grantor IN (SELECT oid FROM api)))
+                AS is_revocable,
+            bool_and(has_schema_privilege(grantee, relnamespace, 'USAGE')) AS is_usable
+        FROM relations JOIN pg_class ON pg_class.oid = id,
+            LATERAL (SELECT relacl UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = id AND NOT attisdropped)
+                AS lists (acl), aclexplode(acl), api
+        WHERE grantee = api.oid AND grantee <> relowner AND rolname <> current_user GROUP BY id, table_id, rolname)
+    SELECT quote_ident(rolname) AS role, CAST(CAST(id AS regclass) AS text) AS relation, is_revocable, is_usable
+    FROM grants WHERE (is_revocable OR is_usable)
+        AND (table_id, rolname) NOT IN (SELECT id, rolname FROM grants WHERE only_inserts) ORDER BY 1, 2
+LOOP IF NOT held.is_revocable THEN RAISE USING MESSAGE =
+    'callers of the database''s HTTP API have privileges on the queue''s tables that this user cannot revoke: run this as the tables'' owner, or revoke them as the role that has granted them'; END IF; EXECUTE
+    'REVOKE ALL ON ' || held.relation || ' FROM ' || held.role || ' CASCADE'; revoked =
+    concat_ws(', ', revoked, held.relation || ' from ' || held.role); END LOOP; IF revoked IS NOT NULL THEN
+RAISE WARNING USING MESSAGE = 'revoked the privileges on ' || revoked,
+    HINT = 'if a trigger or function pushes jobs as such a role, make it SECURITY DEFINER'; END IF; END $$;

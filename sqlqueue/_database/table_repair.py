@@ -11,7 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue.errors import UnusableDatabase
-from sqlqueue.migrations import VERSION, v2, v3, v4
+from sqlqueue.migrations import VERSION, _api_roles, v2, v3, v4
 from sqlqueue.migrations._indexes import changing_indexes
 from sqlqueue.migrations._locking import alter_in_use
 from sqlqueue.migrations._resumable import Resumable
@@ -48,6 +48,8 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
     if missing.intersection(tables.since_v2):
         v2.upgrade(op, tables.prefix, schema)
         columns += (tables.finished.c[name] for name in JOB_COLUMNS_SINCE_V3 if version >= 3)
+    if missing:
+        _api_roles.upgrade(op, tables.prefix, schema, version)
 
     def add_columns() -> None:
         for column in columns:

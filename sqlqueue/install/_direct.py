@@ -5,6 +5,7 @@ Creates, upgrades and repairs the tables in a database, or renders the SQL that 
 from __future__ import annotations
 
 import io
+from collections.abc import Callable
 from typing import Any
 
 import sqlalchemy as sa
@@ -19,6 +20,7 @@ from sqlqueue._database.table_repair import repair_tables
 from sqlqueue._database.versions import table_version
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import OptionError, UnusableDatabase
+from sqlqueue.migrations._api_roles import REPORT, log_report
 from sqlqueue.migrations._exclusive import exclusive_transaction
 
 from ._errors import InstallError
@@ -30,23 +32,29 @@ def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or
     had none.
 
-    It also repairs missing columns, and missing or invalid indexes. If another process is migrating the tables, it
-    waits for that one.
+    It also repairs missing columns, and missing or invalid indexes, and revokes the privileges of an HTTP API's roles.
+    If another process is migrating the tables, it waits for that one.
 
     Raises:
-        InstallError: another table has the name of one of them.
+        InstallError: another table has the name of one of them, or this user cannot revoke those privileges.
     """
     return apply_steps(engine, parts_of(tables).database.tables if isinstance(tables, Queue) else tables)[0]
 
 
-def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool, list[Defect]]:
+def apply_steps(
+    engine: sa.Engine, tables: Tables, report: Callable[[str], None] = log_report
+) -> tuple[int, bool, list[Defect]]:
     """
     Migrate and repair the tables. Returns their previous version, whether they are new, and the repaired defects.
+
+    Args:
+        report: gets the lines that say which privileges were revoked.
     """
     prefix = tables.prefix
     schema = schema_of(engine, tables.jobs)
     with exclusive_transaction(engine, prefix, schema) as connection:
-        op = operations.Operations(MigrationContext.configure(connection, opts={"target_metadata": tables.metadata}))
+        options = {"target_metadata": tables.metadata, REPORT: report}
+        op = operations.Operations(MigrationContext.configure(connection, opts=options))
         before = migrations.recorded_version(connection, prefix, schema) or 0
         is_new = table_version(connection, tables) is None
         try:

@@ -4,7 +4,7 @@ Listeners that make `create_all` and `drop_all` do what migrations do besides cr
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -26,11 +26,13 @@ POSTGRESQL_STORAGE = ", ".join(
 )
 
 
-def complete_create_all(jobs: sa.Table, controls: sa.Table) -> None:
+def complete_create_all(jobs: sa.Table, controls: sa.Table, tables: Sequence[sa.Table]) -> None:
     if not sa.event.contains(jobs, "after_create", _set_storage):
         sa.event.listen(jobs, "after_create", _set_storage)
         sa.event.listen(jobs.metadata, "after_create", partial(_on_citus, _citus.add_triggers, jobs))
         sa.event.listen(jobs.metadata, "before_drop", partial(_on_citus, _citus.drop_triggers, jobs))
+        for target in (jobs.metadata, *tables):
+            sa.event.listen(target, "after_create", partial(_revoke_api_roles, jobs, tables))
     if not sa.event.contains(controls, "after_create", _record_version):
         sa.event.listen(controls, "after_create", _record_version)
 
@@ -51,6 +53,26 @@ def _on_citus(
     """
     if jobs in event["tables"] and isinstance(connection, sa.Connection):  # a mock engine answers no query
         change(connection, jobs.name.removesuffix("jobs"), connection.schema_for_object(jobs))
+
+
+def _revoke_api_roles(
+    jobs: sa.Table, ours: Sequence[sa.Table], target: sa.MetaData | sa.Table, connection: sa.Connection, **event: Any
+) -> None:
+    """
+    Revoke the grants to an HTTP API's roles after a `create_all` or `Table.create` that made one of our tables.
+    """
+    if connection.dialect.name != "postgresql" or event.get("_is_metadata_operation"):
+        return
+    if set(ours).isdisjoint(event.get("tables", [target])):
+        return
+    from . import _api_roles  # a push does not need it
+
+    prefix = jobs.name.removesuffix("jobs")
+    schema = connection.schema_for_object(jobs)
+    if isinstance(connection, sa.Connection):
+        _api_roles.revoke(connection, prefix, schema, VERSION)
+    else:  # a mock engine answers no query
+        connection.execute(sa.text(_api_roles.render_revocation(prefix, schema, VERSION)))
 
 
 def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:

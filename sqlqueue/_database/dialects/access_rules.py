@@ -11,14 +11,14 @@ from collections.abc import Iterator, Sequence
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables
+from sqlqueue.migrations import VERSION
+from sqlqueue.migrations._api_roles import API_ROLES, find_grants
 
 from .base import table_name
 
 __all__ = ["find_exposed_tables", "find_hidden_tables"]
 
 COMMANDS = {"r": "SELECT", "a": "INSERT", "w": "UPDATE", "d": "DELETE"}
-API_ROLES = ["anon", "authenticated", "anonymous", "web_anon"]
-"""Supabase, Neon and PostgREST run the requests of their HTTP APIs under these roles."""
 NAMED_TABLES = "unnest(CAST(:tables AS text[])) AS name JOIN pg_class ON pg_class.oid = to_regclass(name)"
 
 
@@ -65,23 +65,30 @@ def _is_admitted(connection: sa.Connection, table: str, command: str) -> bool:
 
 def find_exposed_tables(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
     """
-    Find tables on which one of the `API_ROLES` has privileges.
-
-    Supabase grants these roles everything on new tables in `public`. Tables with row-level security are left to their
-    policies.
+    Find the grants to `API_ROLES` that a migration would revoke, and what they hold through PUBLIC or another role.
     """
     if connection.dialect.name != "postgresql":
         return
+    grants = find_grants(connection, tables.prefix, connection.schema_for_object(tables.jobs), VERSION)
+    direct = {(grant.role, grant.relation) for grant in grants if grant.is_usable}
     query = f"""
-        SELECT rolname, string_agg(name, ', ' ORDER BY name) FROM pg_roles, {NAMED_TABLES}
+        SELECT quote_ident(rolname), CAST(CAST(pg_class.oid AS regclass) AS text) FROM pg_roles, {NAMED_TABLES}
         WHERE rolname = ANY(CAST(:roles AS text[])) AND rolname <> current_user AND NOT relrowsecurity
             AND has_schema_privilege(pg_roles.oid, relnamespace, 'USAGE')
-            AND has_table_privilege(pg_roles.oid, pg_class.oid, 'SELECT, INSERT, UPDATE, DELETE')
-        GROUP BY rolname ORDER BY rolname"""
+            AND (has_table_privilege(pg_roles.oid, pg_class.oid, 'DELETE, TRUNCATE')
+                OR has_any_column_privilege(pg_roles.oid, pg_class.oid, 'SELECT, UPDATE')
+                OR has_any_column_privilege('public', pg_class.oid, 'INSERT'))"""
     values = {"tables": [table_name(connection, table) for table in tables.all], "roles": API_ROLES}
-    for role, names in connection.execute(sa.text(query), values).all():
+    exposed = direct.union((role, name) for role, name in connection.execute(sa.text(query), values))
+    for role in sorted({role for role, _ in exposed}):
+        names = sorted(name for holder, name in exposed if holder == role)
+        revoke = f"REVOKE ALL ON {', '.join(names)} FROM {role}"
+        if all((role, name) in direct for name in names):
+            remedy = f"as the tables' owner, run «sqlqueue migrate», or: {revoke}"
+        else:
+            remedy = f"revoke them from any role that it is a member of, and run: {revoke}, PUBLIC"
         yield (
             f"the role {role} has privileges on the queue's tables, "
             "so callers of the database's HTTP API may read or push jobs",
-            f"keep the tables in a private schema, or run: REVOKE ALL ON {names} FROM {role}, PUBLIC",
+            remedy,
         )
