@@ -466,8 +466,8 @@ def test_autogenerate_reports_only_the_tables_of_the_application(fresh_database,
 
 def statements_in(script: str) -> list[tuple[str, list[str]]]:
     """The statements of a script in order of their text, each with its table options sorted."""
-    bare = re.sub(r"\s+", " ", re.sub(r"(?m)^--.*$", "", script)).replace(" )", ")").replace("COLLATE utf8mb4", "COLLATE=utf8mb4")
-    parts = (part.strip().rpartition(")") for part in bare.split(";"))
+    statements = (" ".join(part.split()) for part in re.sub(r"(?m)^--.*$", "", script).split(";\n"))
+    parts = (part.replace(" )", ")").replace("COLLATE utf8mb4", "COLLATE=utf8mb4").rpartition(")") for part in statements)
     return sorted((definition, sorted(options.split())) for definition, _, options in parts if definition)
 
 

@@ -198,7 +198,7 @@ def test_version_4_that_was_recorded_without_its_tables_is_repaired(url, way):
         assert "repaired: the table sqlqueue_steps is missing" in done("migrate", "--url", url)
     else:
         script = done("migrate", "--sql", "--url", url)
-        assert "sqlqueue_jobs" not in script
+        assert "sqlqueue_jobs" not in script.replace("ARRAY['sqlqueue_jobs'", "")  # grants are checked on all tables
         run_script(url, script)
     assert_migrated(url)
 
