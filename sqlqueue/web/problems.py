@@ -11,7 +11,7 @@ from sqlqueue._database.connections.reporting import OutOfTime
 from sqlqueue._database.errors import ErrorKind, kind_of
 from sqlqueue._database.versions import HOW_TO_MIGRATE
 from sqlqueue._model.logs import log
-from sqlqueue.errors import SqlQueueError
+from sqlqueue.errors import SqlQueueError, UnusableDatabase
 
 __all__ = ["ERRORS", "NotFound", "PastLastPage", "Unchanged", "report_error"]
 
@@ -53,6 +53,8 @@ def report_error(error: Exception) -> str:
     """
     if isinstance(error, OutOfTime):
         return "the database took too long; the command line has no time limit"
+    if isinstance(error, UnusableDatabase):
+        log.warning("dashboard: %s", error)
     if isinstance(error, SqlQueueError):
         return str(error)
     log.warning("dashboard: %s", unusable(error))

@@ -74,7 +74,7 @@ def test_missing_tables_are_named_and_logged(engine, caplog):
             caplog.clear()
             answer = client.get(path)
             assert (answer.status_code, "sqlqueue migrate" in answer.text, "unreachable" in answer.text) == (503, True, False), path
-            assert "dashboard: the tables are missing" in caplog.text, path
+            assert ("dashboard: " in caplog.text, "sqlqueue migrate" in caplog.text) == (True, True), path
 
 
 def test_a_job_that_is_run_and_not_kept_has_ended(page, queue, job):
