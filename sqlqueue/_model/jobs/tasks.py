@@ -10,7 +10,6 @@ from functools import partial
 from inspect import Parameter
 from typing import Annotated, Any, Literal, NamedTuple, Optional, Protocol
 
-from sqlqueue._model.arguments.annotations import parts_of
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import REST, Sensitive, Serializer
 from sqlqueue._model.arguments.signature import VARIADIC, Signature
@@ -185,12 +184,7 @@ class TaskSignature(Signature):
         return None, True
 
     def _annotation_of(self, parameter: Parameter) -> Any:
-        try:
-            parts = parts_of(self._evaluate(parameter), [])
-            is_sensitive = any(part is Sensitive or type(part) is Sensitive for part in parts)
-        except Exception:  # the library does not need it to be defined
-            is_sensitive = Sensitive.__name__ in str(parameter.annotation)
-        return Annotated[Any, Sensitive] if is_sensitive else Any
+        return Annotated[Any, Sensitive] if self._has_mark(parameter) else Any
 
 
 class Task(Job[..., Any]):
