@@ -5,6 +5,7 @@ Sentry's real SDK, in processes of their own because it patches the standard lib
 from __future__ import annotations
 
 import json
+import re
 from importlib.metadata import version
 from typing import Any
 
@@ -250,3 +251,30 @@ def test_the_failure_of_a_task_is_one_event(host, monkeypatch, integrations, has
     assert host.python("-c", f"{imports}; {sends}; {WORK}; sentry_sdk.flush()").wait() == 0
     errors = [event["exception"]["values"][-1]["type"] if "exception" in event else message(event) for event in Sent(host).events]
     assert sorted(errors) == ["IndexError", "JobTimeout", "KeyError", "ValueError"]
+
+
+def run_with_secrets(host: Host, function: str) -> Sent:
+    if version("sentry-sdk").startswith("2."):
+        pytest.skip("needs sentry-sdk 3")
+    code = f"import sentry_sdk; from tests.telemetry import sentry_secrets; sentry_secrets.{function}(); sentry_sdk.flush()"
+    assert host.python("-c", code).wait() == 0
+    return Sent(host)
+
+
+@pytest.mark.parametrize("setup", ["", "ours", "logs", "ours logs"])
+def test_nothing_that_sentry_collects_in_a_sensitive_run_has_the_secret(host, monkeypatch, setup):
+    monkeypatch.setenv("SETUP", setup)
+    sent = run_with_secrets(host, "work")
+    assert [sent.text[max(found.start() - 300, 0) : found.end()] for found in re.finditer("s3cret", sent.text)] == []
+    assert sum(event.get("message") == "about to fail" for event in sent.events) == (9 if "ours" in setup else 8)
+    tasks = [event["extra"]["celery-job"] for event in sent.events if "celery-job" in event.get("extra", {})]
+    assert {task["task_name"] for task in tasks} == {"child", "thread", "plain"}
+    assert {"task_name": "plain", "args": ["harmless"], "kwargs": {}} in tasks
+
+
+@pytest.mark.parametrize("setup", ["", "ours"])
+def test_the_report_of_a_failed_send_has_no_secret(host, monkeypatch, setup):
+    monkeypatch.setenv("SETUP", setup)
+    sent = run_with_secrets(host, "send_in_vain")
+    assert len(sent.events) == 3
+    assert "s3cret" not in sent.text

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from typing import Any, NamedTuple
 
+from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.telemetry import tracing
 from sqlqueue.logs import JobFilter
 
@@ -22,6 +24,8 @@ __all__ = ["Logged", "forward_unhandled", "logger_levels"]
 class Logged(NamedTuple):
     attributes: dict[str, Any]
     error: PackedError | None
+    is_sensitive: bool = False
+    """It was logged in a sensitive run."""
 
     def emit(self) -> None:
         record = logging.makeLogRecord(self.attributes)
@@ -30,7 +34,8 @@ class Logged(NamedTuple):
             record.exc_info = type(error), error, error.__traceback__
         logger = logging.getLogger(record.name)
         if logger.hasHandlers():
-            logger.handle(record)
+            with tracing.hiding_values() if self.is_sensitive else nullcontext():
+                logger.handle(record)
         else:  # not through the logger: an error tracker that hooks into it has seen the record in the child
             _handle(logging.lastResort, record)
 
@@ -68,7 +73,8 @@ class _Forwarder(logging.Handler):
         # If this process has an error tracker, the worker's must not report the record again.
         attributes["_was_traced"] = tracing.tracer is not None
         error = record.exc_info[1] if record.exc_info else None
-        if not self._send(Logged(attributes, None if error is None else pack(error))):
+        is_sensitive = (run := current_run()) is not None and run.is_sensitive
+        if not self._send(Logged(attributes, None if error is None else pack(error), is_sensitive)):
             _handle(self._fallback, record)
 
 
