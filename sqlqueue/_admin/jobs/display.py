@@ -26,6 +26,7 @@ __all__ = [
     "format_arguments",
     "format_duration",
     "format_relative",
+    "format_run_time",
     "format_share",
     "format_value",
     "run_seconds",
@@ -90,9 +91,14 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
         error = None if is_already_shown else job.last_error
         yield TimelineEntry(job.finished_at, f"failed permanently ({job.reason})", job.state, error=error)
     else:
-        took = "" if job.seconds is None else f" in {format_duration(job.seconds)}"
-        title = f"attempt {job.attempts} done{took}" if job.state == "done" else job.state
+        title = f"attempt {job.attempts} done{_took(job)}" if job.state == "done" else job.state
         yield TimelineEntry(job.finished_at, title, job.state, job.worker)
+
+
+def _took(job: JobRecord) -> str:
+    if job.earlier_runs and job.finished_at:
+        return f" after {format_run_time(job, job.finished_at)}"
+    return "" if job.seconds is None else f" in {format_duration(job.seconds)}"
 
 
 def describe_wait(step: StepInfo) -> str:
@@ -198,9 +204,21 @@ def format_age(seconds: float) -> str:
 
 def run_seconds(job: JobRecord, now: datetime) -> float | None:
     """
-    How long a job's last attempt took, or has taken so far.
+    How long a job's runs have taken so far. None if that is unknown, as for the last run of a failed job.
     """
-    return None if job.started_at is None else max(((job.finished_at or now) - job.started_at).total_seconds(), 0.0)
+    if job.started_at is not None:
+        return job.earlier_seconds + max(((job.finished_at or now) - job.started_at).total_seconds(), 0.0)
+    return job.earlier_seconds if job.earlier_runs and job.state not in ("running", "failed") else None
+
+
+def format_run_time(job: JobRecord, now: datetime) -> str | None:
+    """
+    A job's run time, with the number of its runs if there are several: 25 s in 2 runs.
+    """
+    if (seconds := run_seconds(job, now)) is None:
+        return None
+    runs = job.earlier_runs + (job.started_at is not None)
+    return format_duration(seconds) + (f" in {runs} runs" if runs > 1 else "")
 
 
 def format_arguments(arguments: Mapping[str, JSON] | None) -> str:

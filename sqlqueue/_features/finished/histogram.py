@@ -39,6 +39,12 @@ class Histogram(Counter[int]):
     def to_text(self) -> str:
         return json.dumps(sorted(self.items()), separators=(",", ":"))
 
+    def seconds(self) -> float | None:
+        """
+        Estimate the sum of all durations. None if nothing was measured.
+        """
+        return sum(count * _middle(bucket) for bucket, count in self.items()) if self else None
+
     def percentile(self, percent: int) -> float | None:
         """
         Estimate a percentile in seconds. None if nothing was measured.
@@ -47,5 +53,9 @@ class Histogram(Counter[int]):
         for bucket in sorted(self):
             left -= self[bucket]
             if left <= 0:
-                return MIN_BUCKET_SECONDS * math.exp2(bucket / BUCKETS_PER_DOUBLING)
+                return _middle(bucket)
         return None
+
+
+def _middle(bucket: int) -> float:
+    return MIN_BUCKET_SECONDS * math.exp2(bucket / BUCKETS_PER_DOUBLING)
