@@ -28,6 +28,7 @@ __all__ = [
     "after",
     "before",
     "contains_utf8",
+    "first_line",
     "in_portions",
     "json_rows",
     "microseconds",
@@ -109,6 +110,16 @@ class contains_utf8(FunctionElement[bool]):
 
     def __init__(self, column: sa.ColumnElement[str], text: str) -> None:
         super().__init__(column, sa.literal(text.encode(errors="surrogatepass"), sa.LargeBinary()))
+
+
+class first_line(FunctionElement[str]):
+    """
+    The first non-empty line of a text.
+    """
+
+    name = "sqlqueue_first_line"
+    type = sa.Text()
+    inherit_cache = True
 
 
 def render_as(function: type[FunctionElement[Any]], template: str, *dialects: str) -> None:

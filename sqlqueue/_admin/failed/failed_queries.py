@@ -4,14 +4,16 @@ Reading the failed table.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
+from sqlqueue._admin.jobs.error_lines import message_line
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._lifecycle.failed_job_retries import failed_since
@@ -24,14 +26,21 @@ __all__ = [
     "FailedGroup",
     "FailedJob",
     "cancelled_among",
+    "common_messages",
     "count_failed",
     "failed_among",
     "group_failed",
     "list_failed",
     "select_failed",
+    "with_messages",
 ]
 
 Conditions: TypeAlias = Sequence[sa.ColumnElement[bool]]
+Messages: TypeAlias = dict[tuple[str, str, str | None], Counter[str]]
+"""The counts of messages, by name, reason and error class."""
+
+MESSAGES_PER_GROUP = 3
+MAX_MESSAGES = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +81,13 @@ class FailedGroup:
     error_class: str | None
     count: int
     last_failed_at: datetime
+    messages: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """
+    Its three commonest messages with their counts, the commonest first. Each is a first line, cut to 200 characters.
+    The filter `message` selects its jobs.
+    """
+    has_all_counted: bool = True
+    """If False, the counts in `messages` are lower bounds: only the 10,000 newest matching jobs are read for them."""
 
 
 def list_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedJob]:
@@ -102,6 +118,32 @@ def group_failed(connection: sa.Connection, tables: Tables, where: Conditions, *
     last = sa.func.max(failed.failed_at, type_=failed.failed_at.type).label("last_failed_at")
     query = sa.select(*same, count, last).where(*where).group_by(*same).order_by(count.desc(), *same).limit(limit)
     return [FailedGroup(**row) for row in connection.execute(query).mappings()]
+
+
+def common_messages(connection: sa.Connection, tables: Tables, where: Conditions) -> Messages:
+    """
+    Count the messages of the newest matching jobs, by group. Reading all messages would take seconds on a large table.
+    """
+    failed = tables.failed.c
+    query = sa.select(failed.name, failed.reason, failed.error_class, message_line(tables.failed)).where(*where)
+    found: Messages = defaultdict(Counter)
+    for name, reason, error_class, line in connection.execute(query.order_by(failed.id.desc()).limit(MAX_MESSAGES)):
+        found[name, reason, error_class][line if isinstance(line, str) else ""] += 1
+    return found
+
+
+def with_messages(groups: Sequence[FailedGroup], messages: Messages) -> list[FailedGroup]:
+    """
+    Give each group its commonest messages.
+    """
+
+    def add(group: FailedGroup) -> FailedGroup:
+        counts = messages.get((group.name, group.reason, group.error_class), Counter())
+        # A form drops outer whitespace, so a link to any other line would select other jobs.
+        lines = [(line, count) for line, count in counts.most_common() if line and line == line.strip()]
+        return replace(group, messages=dict(lines[:MESSAGES_PER_GROUP]), has_all_counted=counts.total() >= group.count)
+
+    return [add(group) for group in groups]
 
 
 def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, above: int) -> list[int]:

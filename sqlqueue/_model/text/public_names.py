@@ -6,10 +6,11 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["stored_name", "with_public_names"]
+__all__ = ["PRIVATE_MODULES", "stored_name", "with_public_names"]
 
 OUTCOMES = "Discard|Fail|Release|Retry"
-PRIVATE_NAME = re.compile(rf"\bsqlqueue\.(?:_outcomes|_jobs\.outcomes|_model\.deliveries\.outcomes)\.({OUTCOMES})\b")
+PRIVATE_MODULES = ("sqlqueue._outcomes", "sqlqueue._jobs.outcomes", "sqlqueue._model.deliveries.outcomes")
+PRIVATE_NAME = re.compile(rf"\b(?:{'|'.join(map(re.escape, PRIVATE_MODULES))})\.({OUTCOMES})\b")
 PUBLIC_NAME = re.compile(rf"sqlqueue\.({OUTCOMES})", re.IGNORECASE)
 
 
