@@ -70,6 +70,7 @@ def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInf
         notes = _decode(texts.get(_key(SCHEDULE_NOTES, row["name"])))
         shown: dict[str, Any] = {name: notes.get(name) for name in ("job", "skip_reason", "error")}
         shown["skipped_at"] = in_utc(notes["skipped_at"]) if "skipped_at" in notes else None
+        shown["last_is_batch"] = bool(notes.get("is_batch"))
         is_active = moment - row["seen_at"] < LIVE
         info = ScheduleInfo(**row, active=is_active, description=in_words(row["rule"]), **shown)
         found.append(replace(info, rule=shown_rule(info.rule)))

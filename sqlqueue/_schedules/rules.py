@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
 
@@ -20,7 +21,7 @@ from sqlqueue.errors import OptionError
 
 from .cron import DAYS, normalize, split_timezone, surprises
 
-__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "shown_rule"]
+__all__ = ["EPOCH", "Rule", "cron_rule", "format_in_zone", "in_words", "interval_rule", "read_rule", "shown_rule"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 MAX_INTERVAL = 366 * 86_400
@@ -39,6 +40,7 @@ class Rule:
     words: str = field(compare=False)
     next_after: Callable[[datetime], datetime] = field(compare=False)
     """The first due time after a moment."""
+    zone: tzinfo = field(default=UTC, compare=False)
 
     def last_between(self, due: datetime, until: datetime) -> datetime:
         """
@@ -58,7 +60,7 @@ class Rule:
         """
         This rule with all due times `shift` earlier, for a schedule whose row a test's `Clock` has moved back.
         """
-        return Rule(self.text, self.words, lambda moment: self.next_after(moment + shift) - shift) if shift else self
+        return replace(self, next_after=lambda moment: self.next_after(moment + shift) - shift) if shift else self
 
 
 def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzinfo = UTC) -> Rule:
@@ -148,6 +150,15 @@ def in_words(text: str) -> str:
         return ""
 
 
+def format_in_zone(moment: datetime, rule: str) -> str:
+    """
+    Write a time in the zone of a stored rule, and name that zone. UTC for an interval or a rule that cannot be read.
+    """
+    with suppress(OptionError, OverflowError):
+        moment = moment.astimezone(read_rule(rule).zone)
+    return f"{moment:%Y-%m-%d %H:%M:%S} {moment.tzinfo}"
+
+
 @lru_cache(maxsize=4096)
 def _cron(expression: str, zone: tzinfo) -> Rule:
     # With "&" before the weekdays, a day has to match both fields, as in Celery. Cron takes the days that match either.
@@ -166,7 +177,7 @@ def _cron(expression: str, zone: tzinfo) -> Rule:
         next_after(EPOCH)
     except (CronSimError, StopIteration, AssertionError, TypeError) as error:
         raise OptionError(str(error) or "it is never due") from None
-    return Rule(f"{expression} {zone}", _explain(expression), next_after)
+    return Rule(f"{expression} {zone}", _explain(expression), next_after, zone)
 
 
 def _explain(expression: str) -> str:

@@ -10,11 +10,13 @@ from dataclasses import asdict
 import click
 
 from sqlqueue._queue import parts_of
+from sqlqueue._schedules.rules import format_in_zone
+from sqlqueue._schedules.schedules import run_and_describe
 from sqlqueue._schedules.values import ScheduleInfo
 
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
 from .job_options import takes_json
-from .output import add_to_total, format_time, print_json, print_lines, table
+from .output import add_to_total, print_json, print_lines, table
 
 __all__ = ["schedules"]
 
@@ -39,7 +41,7 @@ def schedules() -> None:
 @takes_database
 def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool) -> None:
     """
-    List schedules, with their last and next times in UTC, and what they have skipped.
+    List schedules, with their last and next times in their own zones, and what they have skipped.
     """
     queue = open_queue()
     if as_json:
@@ -104,11 +106,7 @@ def run(name: str) -> None:
     parts.registry.import_all()
     if parts.database.shard is not None and name not in parts.schedules.by_name and queue.schedules.get(name) is None:
         raise NotHere(f"there is no schedule {name}")
-    pushed = queue.schedules.run(name)
-    if pushed.created:
-        click.echo(f"pushed {name} as job {pushed.id}")
-    else:
-        click.echo("nothing pushed: its last run is unfinished or its key is taken")
+    click.echo(run_and_describe(queue.schedules, name))
 
 
 @schedules.command()
@@ -124,13 +122,14 @@ def forget(name: str) -> None:
 
 
 def _cells(info: ScheduleInfo) -> tuple[object, ...]:
-    next_at = format_time(info.next_at) if info.active and not info.paused else "-"
-    last_at = format_time(info.last_at)
-    return info.name, info.rule, info.state, last_at, info.last_job_id or "-", next_at, info.description
+    next_at = format_in_zone(info.next_at, info.rule) if info.active and not info.paused else "-"
+    last_at = "-" if info.last_at is None else format_in_zone(info.last_at, info.rule)
+    pushed = f"batch {info.last_job_id}" if info.last_is_batch else info.last_job_id or "-"
+    return info.name, info.rule, info.state, last_at, pushed, next_at, info.description
 
 
 def _remarks(schedule: ScheduleInfo) -> Iterator[str]:
     if schedule.error:
         yield f"    cannot push: {schedule.error}"
     if schedule.skipped_at:
-        yield f"    skipped {format_time(schedule.skipped_at)}: {schedule.skip_reason}"
+        yield f"    skipped {format_in_zone(schedule.skipped_at, schedule.rule)}: {schedule.skip_reason}"

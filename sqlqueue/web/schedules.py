@@ -4,6 +4,8 @@ The page of schedules, and its forms.
 
 from __future__ import annotations
 
+from sqlqueue._schedules.schedules import run_and_describe
+
 from .view import PAGE_SIZE, Rendering, View
 
 __all__ = ["SCHEDULE_CHANGES", "schedules_page"]
@@ -39,10 +41,7 @@ def _forget(view: View) -> str:
 
 
 def _run(view: View) -> str:
-    pushed = view.queue.schedules.run(view.path["name"])
-    if pushed.created:
-        return f"pushed {view.path['name']} as job {pushed.id}"
-    return "nothing pushed: its last run is unfinished or its key is taken"
+    return run_and_describe(view.queue.schedules, view.path["name"])
 
 
 def _outcome(name: str, what: str, *, found: bool) -> str:
