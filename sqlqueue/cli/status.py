@@ -5,12 +5,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 
 import click
 
+from sqlqueue._admin.jobs.display import format_duration
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.report_cache import MAX_CACHE_SECONDS
@@ -126,7 +127,7 @@ def _watch(queue: Queue, height: int) -> None:
                 if worker.heartbeat > before.heartbeat:
                     rates[name] = (worker.ended - before.ended) / (worker.heartbeat - before.heartbeat).total_seconds()
             seen = found
-            running = [f"  {id} {name}" for worker in found.values() for id, name in worker.running.items()]
+            running = [f"  {job}" for worker in found.values() for job in _running(worker)]
             rate = sum(rates[name] for name in rates.keys() & found.keys())
             lines = [*_status(queue), f"{rate:.1f} runs per second"]
             hidden = len(running) - MAX_SHOWN_JOBS
@@ -143,7 +144,7 @@ def _watch(queue: Queue, height: int) -> None:
 @takes_database
 def workers(as_json: bool) -> None:
     """
-    Show the running workers and their jobs.
+    Show the running workers, and their jobs with how long each had run at the last heartbeat.
     """
     queue = open_queue()
     found = queue.workers()
@@ -160,7 +161,7 @@ def workers(as_json: bool) -> None:
             worker.version,
             format_age((moment - worker.since).total_seconds()),
             f"{format_age((moment - worker.heartbeat).total_seconds())} ago{_condition(worker)}",
-            ", ".join(f"{id} {name}" for id, name in worker.running.items()) or "-",
+            ", ".join(_running(worker)) or "-",
         )
         for worker in found
     ]
@@ -168,6 +169,12 @@ def workers(as_json: bool) -> None:
     if (restart := queue.last_restart()) is not None:
         age = format_age((moment - restart).total_seconds())
         click.echo(f"the last restart was asked for at {format_time(restart)}, {age} ago")
+
+
+def _running(worker: WorkerInfo) -> Iterator[str]:
+    for id, name in worker.running.items():
+        seconds = worker.running_seconds.get(id)
+        yield f"{id} {name}" if seconds is None else f"{id} {name} ({format_duration(seconds)})"
 
 
 def _condition(worker: WorkerInfo) -> str:

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum, auto
-from typing import Any
+from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
@@ -38,6 +38,8 @@ __all__ = [
     "was_running_jobs",
     "write_heartbeat",
 ]
+
+T = TypeVar("T")
 
 
 class Idle(Enum):
@@ -78,6 +80,8 @@ class WorkerInfo:
     """Why it has been unable to claim, renew or settle for 45 seconds, although it is alive. None if it is healthy."""
     stopping: str | None = None
     """Why it takes no more jobs, such as `"max memory"`. It exits when those in `running` have ended."""
+    running_seconds: Mapping[int, float] = field(default_factory=dict)
+    """For how long each job in `running` had run at the heartbeat, by its id. Empty for workers older than 2.0."""
 
 
 def register_worker(
@@ -107,12 +111,18 @@ def has_other_workers(connection: sa.Connection, tables: Tables, name: str) -> b
 
 
 def write_heartbeat(
-    connection: sa.Connection, tables: Tables, name: str, running: Mapping[int, str], ended: int
+    connection: sa.Connection, tables: Tables, name: str, running: Iterable[tuple[int, str, float]], ended: int
 ) -> bool:
     """
     Record that a worker is alive, what it runs, and how many runs have ended. Returns False if its row is gone.
+
+    Args:
+        running: each job's id, its name, and the seconds since its run began.
     """
-    values = {"worker": name, "jobs": json.dumps(running), "runs": ended}
+    # Release 1.0 reads every key as an id and its value as a name. So each id is written twice, the name last:
+    # `json.loads` keeps only the last value of a repeated key.
+    entries = (f'"{id}": {seconds:.3f}, "{id}": {json.dumps(job)}' for id, job, seconds in running)
+    values = {"worker": name, "jobs": f"{{{', '.join(entries)}}}", "runs": ended}
     return connection.execute(_heartbeat(tables), values).rowcount > 0
 
 
@@ -206,7 +216,8 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
             alive=bool(row.alive),
             trouble=reports.get(TROUBLE + row.id),
             stopping=reports.get(DRAINING + row.id),
-            running={int(id): name for id, name in json.loads(row.running or "{}").items()},
+            running=_read_running(row.running, str),
+            running_seconds=_read_running(row.running, float),
         )
         for row in connection.execute(query)
     ]
@@ -242,6 +253,14 @@ def _stored_queues(queues: Sequence[str], idle: Idle) -> str:
 
 def _read_queues(stored: str) -> tuple[str, ...]:
     return tuple(name for name in stored.split(",") if name)
+
+
+def _read_running(stored: str | None, kind: type[T]) -> dict[int, T]:
+    """
+    The names or the durations of a worker's jobs, by id.
+    """
+    entries = json.loads(stored or "{}", object_pairs_hook=list)
+    return {int(id): value for id, value in entries if isinstance(value, kind)}
 
 
 def _alive(tables: Tables) -> sa.ColumnElement[bool]:

@@ -80,8 +80,9 @@ class Heartbeat:
         self._database.shrink_pools()
         settings = self._settings
         tables = self._database.tables
-        started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
-        running = dict(label for _, label in started[:MAX_LISTED])
+        started = [(held.started, held.delivery) for held in self._in_flight.running() if held.started is not None]
+        started.sort(key=lambda run: (run[0], run[1].id))
+        running = [(job.id, job.name, job.clock() - start) for start, job in started[:MAX_LISTED]]
 
         ended = self._in_flight.counts.total()
         beat = partial(write_heartbeat, tables=tables, name=settings.name, running=running, ended=ended)

@@ -4,14 +4,19 @@ Every running worker has a row that says who it is, that it is alive, and what i
 
 from __future__ import annotations
 
+import json
+
+import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 
 import sqlqueue
 from sqlqueue import Queue, Worker
 from sqlqueue.testing import Clock
+from tests.support.cli import done
 from tests.support.internals import after, register_worker, tables_of
-from tests.support.rows import moment_of
+from tests.support.rows import moment_of, rows
+from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, held_at, push, working
 
@@ -43,6 +48,27 @@ def test_a_worker_whose_slots_are_all_busy_says_what_it_runs(queue: Queue) -> No
             assert queue.workers()[0].heartbeat > earlier.heartbeat
         worker.maintain(13)
         assert queue.workers()[0].running == {}
+
+
+def test_running_jobs_have_durations_that_readers_of_1_0_skip(queue: Queue, observer: Engine, database: Database) -> None:
+    gate = Gate()
+    queue.job(name="wait")(gate.pass_through)
+    (id,) = push(queue, "wait")
+    with SteppedWorker(queue) as worker, held_at(gate, worker):
+        worker.advance(40)
+        seconds = queue.workers()[0].running_seconds[id]
+        assert seconds == pytest.approx(35, abs=5.5)
+        assert f"{id} wait ({seconds:.0f} s)" in done("workers", "--url", database.url)
+        (row,) = rows(observer, tables_of(queue).workers).values()
+        assert json.loads(row["running"]) == {str(id): "wait"}
+
+
+def test_the_jobs_of_a_1_0_worker_are_listed_without_durations(queue: Queue, observer: Engine, database: Database) -> None:
+    with observer.connect() as connection:
+        register_worker(connection, tables_of(queue), "old", ())
+        connection.execute(sa.update(tables_of(queue).workers).values(running='{"7": "wait"}'))
+    assert [(worker.running, worker.running_seconds) for worker in queue.workers()] == [({7: "wait"}, {})]
+    assert done("workers", "--url", database.url).endswith("7 wait\n")
 
 
 def test_a_worker_that_was_taken_for_dead_registers_again(queue: Queue, observer: Engine) -> None:
