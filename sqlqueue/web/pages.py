@@ -33,7 +33,7 @@ __all__ = ["PAGES", "queue_rows"]
 
 TOP_N = 5  # the rows of each list in the overview
 FALLBACK_COUNT_LIMIT = 10_000
-SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failure_rate", "name")
+SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "run_total", "runs", "failure_rate", "name")
 
 
 def _overview(view: View) -> Rendering:

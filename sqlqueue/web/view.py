@@ -45,6 +45,7 @@ FILTER_FIELDS = (
     "reason",
     "error",
     "error_class",
+    "message",
     "exact",
 )
 
@@ -124,7 +125,7 @@ class View:
         The job filter that the request's parameters describe.
         """
         given = self.parameters
-        same = ("state", "queue", "name", "name_part", "error", "error_class", "fair_by")
+        same = ("state", "queue", "name", "name_part", "error", "error_class", "message", "fair_by")
         values: dict[str, Any] = {name: given[name] for name in same if name in given}
         for name in ("since", "before"):
             if name in given:
