@@ -18,14 +18,17 @@ from sqlqueue._admin.jobs.display import (
     format_arguments,
     format_duration,
     format_relative,
+    format_run_time,
     format_share,
     format_value,
     run_seconds,
     timestamp_of,
     waits_for_ever,
 )
+from sqlqueue._admin.jobs.error_lines import format_message
 from sqlqueue._database.connections.reporting import OutOfTime
 from sqlqueue._model.text.public_names import with_public_names
+from sqlqueue._schedules.rules import format_in_zone
 from sqlqueue.errors import SqlQueueError
 
 __all__ = ["FILTERS", "describe_error", "escape_overrides", "plural", "with_notes"]
@@ -78,7 +81,10 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "age": format_age,
     "relative": format_relative,
     "run_seconds": run_seconds,
+    "run_time": format_run_time,
     "moment": _moment,
+    "in_zone": format_in_zone,
+    "message": format_message,
     "count": "{:,}".format,
     "as_json": partial(json.dumps, indent=2, ensure_ascii=False),
     "dotted": _dotted,

@@ -113,7 +113,7 @@ def ask_on_the_command_line(url: str, shop: SimpleNamespace) -> None:
     assert (blocked["state"], blocked["status"], "arguments" in blocked) == ("waiting", "blocked", False)
     assert ask("jobs list --state pending").endswith(f"there are more: add --before-id {shop.backlog[-50]}\n")
     assert re.search(r"default +12000 +1 +0 +0 +1 +12002 .*\n12050 failed", ask("status"))
-    assert re.search(r"12000 +filler.*\n +50 +shop.rare", ask("failed list --group"))
+    assert re.search(r"12000 +filler.*\n +\d+\+ +no route\n +50 +shop.rare", ask("failed list --group"))
     assert re.search(r"the newest 50 of 12050.*\nto retry: sqlqueue failed retry \d+", ask("failed list --since 1h"))
 
 

@@ -13,8 +13,9 @@ from playwright.sync_api import Page, expect
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, Queue, Sensitive
+from sqlqueue import Discard, Fixed, JobContext, Queue, Release, Retry, Sensitive
 from sqlqueue.events import JobAttempted
+from sqlqueue.middleware import RateLimited
 from tests.support.cli import done
 from tests.support.large_tables import fill
 from tests.support.servers import Database
@@ -45,6 +46,94 @@ def test_a_running_job_shows_its_start_and_runs_are_sorted_by_duration(queue: Qu
             expect(page.locator("dl").first).to_contain_text("Running for")
         finally:
             gate.open()
+
+
+def test_the_run_before_a_wait_counts(queue: Queue, database: Database, page: Page) -> None:
+    @queue.job(name="flow", keep=86_400)
+    def flow(context: JobContext) -> None:
+        context.step("work", lambda: worker.advance(25))
+        context.sleep("rest", 3600)
+
+    queue.job(name="plain", keep=86_400)(lambda: worker.advance(5))
+    with SteppedWorker(queue, lease=600) as worker:
+        (id,) = push(queue, "flow")
+        worker.advance(30)
+        assert re.search(r"ran for +25 s\n", done("jobs", "show", str(id), "--url", database.url))
+        queue.run_now(id, skip_wait=True)
+        worker.advance(10)
+        push(queue, "plain")
+        worker.advance(10)
+    assert queue.lookup(id).seconds == pytest.approx(25, abs=1)
+    assert re.search(r"ran for +25 s in 2 runs", done("jobs", "show", str(id), "--url", database.url))
+    assert re.search(r"flow +2 +0 % .* 2\d s\n", done("jobs", "stats", "--url", database.url))
+    page.goto("jobs?sort=duration")
+    expect(page.locator("tbody tr")).to_have_text([re.compile(r"flow[\s\S]*25 s"), re.compile("plain")])
+    page.click(f"#job-{id}")
+    expect(page.locator("dl").first).to_contain_text("25 s in 2 runs")
+    expect(page.locator(".timeline")).to_contain_text("done after 25 s in 2 runs")
+    page.goto("performance")
+    page.click("#sort-run_total")
+    expect(page.locator("[data-label='Run total']").first).to_have_text(re.compile(r"2\d s"))
+
+
+@pytest.mark.parametrize("first_end", [Release, Retry])
+@pytest.mark.parametrize("last_end", [None, Discard()])
+def test_runs_count_however_they_end(queue: Queue, first_end: type[Exception], last_end: Discard | None) -> None:
+    ends = [first_end(), first_end(), last_end]
+
+    @queue.job(name="a", keep=3600, backoff=Fixed(0))
+    def job() -> Exception | None:
+        worker.advance(4)
+        return ends.pop(0)
+
+    (id,) = push(queue, "a")
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.advance(60)
+    (stats,) = queue.job_stats()
+    assert (stats.runs, stats.run_total) == (3, pytest.approx(12, rel=0.1))
+    assert (queue.lookup(id).earlier_runs, queue.lookup(id).seconds) == (2, pytest.approx(12, rel=0.1))
+    assert queue.lookup(id).headers == {}
+
+
+def test_a_run_that_is_handed_back_counts_with_its_time_so_far(queue: Queue) -> None:
+    gate = Gate()
+    queue.job(name="a", keep=3600)(gate.pass_through)
+    (id,) = push(queue, "a")
+    with SteppedWorker(queue) as worker, held_at(gate, worker):
+        worker.advance(20)
+        queue.pause("default")
+        worker.services.hand_back("second signal", worker.services.in_flight.running())
+        worker.advance(15)
+        assert queue.lookup(id).earlier_seconds == pytest.approx(20, abs=1)
+        assert [(stats.runs, stats.run_total) for stats in queue.job_stats()] == [(1, pytest.approx(20, rel=0.1))]
+
+
+def test_a_job_that_a_rate_limit_turns_away_has_not_run(queue: Queue) -> None:
+    queue.job(name="a", keep=3600, middleware=[RateLimited(1, per=3600)])(lambda: None)
+    ids = push(queue, "a", 3)
+    with SteppedWorker(queue) as worker:
+        worker.advance(15)
+    assert [stats.runs for stats in queue.job_stats()] == [1]
+    assert [queue.lookup(id).earlier_runs for id in ids] == [0, 0, 0]
+
+
+@pytest.mark.databases("sqlite")
+def test_discarded_runs_are_counted_exactly_when_durations_are_sampled(queue: Queue, engine: Engine) -> None:
+    queue.job(name="filler")(lambda number: Discard())
+    fill(engine, queue, "jobs", 1201)
+    with SteppedWorker(queue) as worker:
+        worker.advance(5)
+    assert [(stats.runs, stats.other, stats.failure_rate) for stats in queue.job_stats()] == [(1201, 1201, 0)]
+
+
+def test_the_workers_page_gives_each_jobs_id_and_duration(queue: Queue, page: Page) -> None:
+    gate = Gate()
+    queue.job(name="hangs")(gate.pass_through)
+    (id,) = push(queue, "hangs")
+    with SteppedWorker(queue) as worker, held_at(gate, worker):
+        worker.advance(45)
+        page.goto("workers")
+        expect(page.locator("[data-label=Running]")).to_have_text(re.compile(rf"hangs #{id} for [34]\d s"))
 
 
 def test_the_start_of_a_dead_workers_run_is_not_shown_for_the_next(queue: Queue, observer: Engine) -> None:
