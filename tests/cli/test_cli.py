@@ -365,7 +365,7 @@ def test_workers_shows_who_is_running_and_what(directory: Path, database: Databa
         worker = stepped.worker
         head, line = done("workers", "--url", database.url).splitlines()
         assert head.split() == ["worker", "queues", "version", "up", "heartbeat", "running"]
-        assert re.fullmatch(rf"{worker.name} +default +{re.escape(sqlqueue.__version__)} +\d+ s +\d+ s ago +{id} wait", line)
+        assert re.fullmatch(rf"{worker.name} +default +{re.escape(sqlqueue.__version__)} +\d+ s +\d+ s ago +{id} wait \(\d+ s\)", line)
         (report,) = json.loads(done("workers", "--url", database.url, "--json"))
         assert (report["name"], report["running"]) == (worker.name, {str(id): "wait"})
 
