@@ -18,13 +18,16 @@ from sqlqueue._admin.jobs.display import (
     format_arguments,
     format_duration,
     format_relative,
+    format_run_time,
     format_share,
     format_value,
     run_seconds,
     timestamp_of,
     waits_for_ever,
 )
+from sqlqueue._admin.jobs.error_lines import format_message
 from sqlqueue._model.text.public_names import with_public_names
+from sqlqueue._schedules.rules import format_in_zone
 
 __all__ = ["FILTERS", "escape_overrides", "plural", "with_notes"]
 
@@ -67,7 +70,10 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "age": format_age,
     "relative": format_relative,
     "run_seconds": run_seconds,
+    "run_time": format_run_time,
     "moment": _moment,
+    "in_zone": format_in_zone,
+    "message": format_message,
     "count": "{:,}".format,
     "as_json": partial(json.dumps, indent=2, ensure_ascii=False),
     "dotted": _dotted,

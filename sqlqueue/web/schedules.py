@@ -4,6 +4,9 @@ The page of schedules, and its forms.
 
 from __future__ import annotations
 
+from sqlqueue._schedules.schedules import run_and_describe
+
+from .problems import Unchanged
 from .view import PAGE_SIZE, Rendering, View
 
 __all__ = ["SCHEDULE_CHANGES", "schedules_page"]
@@ -17,6 +20,7 @@ def schedules_page(view: View) -> Rendering:
     search = view.parameters.get("q", "")
     failing = "failing" in view.parameters
     found = view.queue.schedules.list(search=search, failing=failing, limit=PAGE_SIZE + 1, offset=offset)
+    view.require_rows(found)
     return "schedules.html", {
         "title": "Schedules",
         "schedules": found[:PAGE_SIZE],
@@ -39,14 +43,16 @@ def _forget(view: View) -> str:
 
 
 def _run(view: View) -> str:
-    pushed = view.queue.schedules.run(view.path["name"])
-    if pushed.created:
-        return f"pushed {view.path['name']} as job {pushed.id}"
-    return "nothing pushed: its last run is unfinished or its key is taken"
+    has_pushed, message = run_and_describe(view.queue.schedules, view.path["name"])
+    if not has_pushed:
+        raise Unchanged(message)
+    return message
 
 
 def _outcome(name: str, what: str, *, found: bool) -> str:
-    return f"schedule {name} {what}" if found else "there is no such schedule"
+    if not found:
+        raise Unchanged("there is no such schedule")
+    return f"schedule {name} {what}"
 
 
 SCHEDULE_CHANGES = {

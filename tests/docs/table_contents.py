@@ -224,7 +224,10 @@ TABLES = {
             "heartbeat": "When it last wrote a heartbeat.",
             "asleep": "Whether it is idle and waits for a notification. This makes pushes on PostgreSQL send one.",
             "ended": "How many of its runs had ended by the last heartbeat.",
-            "running": "The names of up to 100 jobs that were running at the last heartbeat, by id, as a JSON object.",
+            "running": (
+                "The names of up to 100 jobs that were running at the last heartbeat, by id, as a JSON object. An id may come twice, "
+                "first with the seconds that its job had run."
+            ),
         },
     ),
     "controls": (

@@ -75,6 +75,7 @@ def test_any_other_value_is_refused_and_logged(queue, caplog, answer):
 
 
 def test_a_response_is_sent_as_the_answer(queue):
+    """F5: a redirect admits nobody."""
     responses = visit(queue, RedirectResponse("/login"))
     assert [(response.status_code, response.headers["location"], response.text) for response in responses] == [(307, "/login", "")] * 2
     assert queue.paused() == []

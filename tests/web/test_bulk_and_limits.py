@@ -64,6 +64,7 @@ def test_only_the_jobs_that_were_counted_are_changed(client: TestClient, queue: 
 
 @pytest.mark.parametrize("action", ["cancel", "run"])
 def test_a_job_that_comes_to_match_does_not_replace_a_counted_one(client, queue, engine, action):
+    """I8: only counted jobs are changed."""
     state, delay = ("pending", 0) if action == "cancel" else ("delayed", 600)
     queue.job(name="a")(lambda: None)
     (older,) = push(queue, "a", delay=600 - delay)
@@ -102,6 +103,7 @@ def test_a_later_step_does_not_retry_the_next_copy_of_a_unique_job(client, queue
 
 @pytest.mark.parametrize("action", ["retry", "forget", "cancel", "run"])
 def test_a_confirmation_that_is_sent_again_to_another_server_changes_nothing(client, queue, engine, action):
+    """I8: a form is applied once."""
     ids = put(engine, queue, 2)
 
     def restore():
