@@ -49,7 +49,8 @@ def pause(queues: Sequence[str]) -> None:
     """
     Pause queues, so that no worker claims their jobs.
 
-    Running jobs are not interrupted. The pause lasts until `resume`, and also applies to workers that start later.
+    Jobs may start for two more seconds, and running ones go on. The pause lasts until `resume`, and also applies to
+    workers that start later.
     """
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]

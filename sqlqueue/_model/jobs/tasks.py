@@ -12,8 +12,9 @@ from typing import Annotated, Any, Literal, NamedTuple, Optional, Protocol
 
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import REST, Sensitive, Serializer
-from sqlqueue._model.arguments.signature import VARIADIC, Signature
+from sqlqueue._model.arguments.signature import VARIADIC, Signature, signature_of
 from sqlqueue._model.arguments.task_payloads import StoredTask, read_task
+from sqlqueue.errors import RegistrationError
 
 from .job import Job, PushTarget
 from .options import HandlerOptions, PushOptions
@@ -182,6 +183,15 @@ class TaskSignature(Signature):
 
     def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
         return None, True
+
+    def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
+        declared = signature_of(self._function).return_annotation
+        if self._has_mark(Parameter("result", Parameter.KEYWORD_ONLY, annotation=declared)):
+            raise RegistrationError(
+                f"{self._name}: its return annotation has Sensitive, but its library stores and logs a result as plain "
+                "text: return an id instead, or a type without the mark"
+            )
+        return super()._arguments(parameters)
 
     def _annotation_of(self, parameter: Parameter) -> Any:
         return Annotated[Any, Sensitive] if self._has_mark(parameter) else Any

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import importlib
 import sys
 import textwrap
 from types import ModuleType
@@ -186,3 +187,22 @@ def test_a_route_marks_an_argument_of_a_task_that_is_already_in_use(shop, define
     actor.send("hunter2")
     with observer.connect() as connection:
         assert "hunter2" not in dump(connection, shop)
+
+
+@pytest.mark.parametrize("returned", ["Secret", "list[Login]"])
+@pytest.mark.parametrize("library", ["celery", "dramatiq"])
+def test_a_task_cannot_return_a_marked_value(shop, define, library, returned):
+    module = pytest.importorskip(library)
+    adapter = importlib.import_module(f"sqlqueue.{library}")
+    use = define(f"{LOGIN}def use() -> {returned}: pass").use
+
+    def send():
+        if library == "dramatiq":
+            return module.actor(use, broker=adapter.SqlQueueBroker(shop)).send()
+        with module.Celery(fixups=[], set_as_current=False) as app:
+            adapter.attach(app, shop)
+            return app.task(use, shared=False).delay()
+
+    with pytest.raises(RegistrationError, match="return annotation has Sensitive"):
+        send()
+    assert shop.size() == 0
