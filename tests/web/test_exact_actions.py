@@ -167,8 +167,8 @@ def test_a_job_that_has_failed_again_since_the_page_was_shown_is_left(page, queu
 
 def test_deleting_a_queued_job_leaves_a_failure_that_nobody_has_seen(page, queue):
     id = queue.job(name="fail", max_attempts=1)(lambda: 1 / 0).enqueue_now().id
-    page.clock.install()
     page.goto(f"jobs/{id}")
+    page.route(f"**/jobs/{id}", lambda route: route.continue_() if route.request.is_navigation_request() else None)  # no refresh
     queue.drain()
     page.get_by_role("button", name="Delete").click()
     expect(page.get_by_role("alert")).to_contain_text("has already ended, so it was not deleted")

@@ -205,4 +205,4 @@ def test_a_task_cannot_return_a_marked_value(shop, define, library, returned):
 
     with pytest.raises(RegistrationError, match="return annotation has Sensitive"):
         send()
-    assert shop.size() == 0
+    assert shop.find() == []
