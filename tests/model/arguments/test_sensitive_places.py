@@ -206,3 +206,29 @@ def test_a_task_cannot_return_a_marked_value(shop, define, library, returned):
     with pytest.raises(RegistrationError, match="return annotation has Sensitive"):
         send()
     assert shop.find() == []
+
+
+@pytest.mark.parametrize("call", ["partial(use, S)", "Client, S", "partial(Client.send, None), S"])
+def test_a_step_is_sensitive_also_as_a_partial_or_a_class(shop, define, observer, call):
+    module = define(f"""
+        from functools import partial
+        from sqlqueue import JobContext
+        def use(token: Secret): raise ValueError(token)
+        class Client:
+            def __init__(self, token: Secret): use(token)
+            def send(self, token: Secret): use(token)
+        def flow(context: JobContext): context.step('use', {call})
+    """)
+    id = shop.job(module.flow, name="flow", max_attempts=1).enqueue_now().id
+    shop.drain()
+    assert shop.failed.get(id).error_class == "ValueError"
+    with observer.connect() as connection:
+        assert "hunter2" not in dump(connection, shop)
+
+
+@pytest.mark.parametrize(("last", "is_sensitive"), [("str", False), ("Secret", True)])
+def test_an_annotation_may_lead_to_any_number_of_classes(shop, define, last, is_sensitive):
+    classes = "".join(f"class C{number}:\n next: 'C{number + 1}'\n" for number in range(1500))
+    module = define(f"{classes}C1500 = {last}\n@dataclass\nclass T:\n @property\n def first(self) -> C0: ...\ndef use(it: T): pass")
+    id = shop.job(module.use, name="use").enqueue_now(module.T()).id
+    assert (shop.arguments(id) == {"it": "(sensitive)"}) == is_sensitive
