@@ -110,3 +110,14 @@ def test_the_message_of_a_sensitive_job_is_neither_shown_nor_found(queue: Queue)
     (group,) = queue.failed.groups()
     assert [*group.messages] == ["the message is not recorded, as the job has a Sensitive argument"]
     assert queue.failed.count(error="KeyError: 'hunter2'") == 0
+
+
+def test_a_message_with_control_characters_is_found_as_the_command_prints_it(queue, engine, database):
+    fail(engine, queue, 2, "\x1b[31mred\there\u202e")
+    fail(engine, queue, 1, "other")
+    url = ("--url", database.url)
+    printed = done("failed", "list", "--group", *url).splitlines()[2].split()[1]
+    assert printed == r"\x1b[31mred\there\u202e"
+    for option in ("--message", "--error"):
+        assert done("failed", "retry", option, printed, "--dry-run", *url) == "2 jobs would be put back\n"
+    assert queue.failed.count(error=r"\x00") == 0

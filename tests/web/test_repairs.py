@@ -115,10 +115,12 @@ def test_a_wrong_argument_is_changed_in_a_form(page, queue, parcel, caplog):
     assert (queue.lookup(id), "hunter" in page.content()) == (before, False)
     look_at(page, "change-refused")
     page.get_by_role("textbox", name="parts").fill("2")
+    expect(page.locator("label", has=page.locator(":invalid"))).to_have_text("token")  # the new secret is not dropped silently
+    page.locator("[name='value:token']").fill("hunter2")
     page.get_by_role("button", name="Retry", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text(f"Job {id} retried with a new value for 'parts', 'note'.")
+    expect(page.get_by_role("status")).to_contain_text(f"Job {id} retried with a new value for 'parts', 'token', 'note'.")
     queue.drain().assert_all_done()
-    assert calls == ["reserve", (7, 2, "hunter1", "Storgata 1", "handle with care", 99)]
+    assert calls == ["reserve", (7, 2, "hunter2", "Storgata 1", "handle with care", 99)]
     assert (f"dashboard: ann: job {id} retried" in caplog.text, "care" in caplog.text) == (True, False)
 
 

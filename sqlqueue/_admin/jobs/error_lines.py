@@ -15,6 +15,7 @@ __all__ = ["contains_error", "format_message", "has_message", "message_line"]
 
 MESSAGE_LENGTH = 200
 MARK = "\x01"
+ESCAPE = re.compile(r"\\(t|x(?!00)[0189][0-9a-f]|x7f|u20[0-9a-f]{2})")
 
 
 def message_line(failed: sa.Table) -> sa.ColumnElement[str]:
@@ -36,7 +37,14 @@ def has_message(failed: sa.Table, line: str) -> sa.ColumnElement[bool]:
     """
     Whether a job's `message_line` is this one, with or without its ellipsis.
     """
-    return message_line(failed) == line[:MESSAGE_LENGTH]
+    return message_line(failed).in_([spelling[:MESSAGE_LENGTH] for spelling in _spellings(line)])
+
+
+def _spellings(text: str) -> list[str]:
+    """
+    A text, and what it stands for if it has the escapes that commands print for control characters.
+    """
+    return sorted({text, ESCAPE.sub(lambda found: found[0].encode().decode("unicode_escape"), text)})
 
 
 def contains_error(failed: sa.Table, text: str) -> sa.ColumnElement[bool]:
@@ -45,6 +53,10 @@ def contains_error(failed: sa.Table, text: str) -> sa.ColumnElement[bool]:
 
     Any run of whitespace matches any other, because a browser collapses it. It also matches the ends of the error.
     """
+    return sa.or_(*(_contains(failed, spelling) for spelling in _spellings(text)))
+
+
+def _contains(failed: sa.Table, text: str) -> sa.ColumnElement[bool]:
     error_class = failed.c.error_class
     message = failed.c.error_message
     is_stored = error_class.icontains(text, autoescape=True) | message.icontains(text, autoescape=True)
