@@ -13,10 +13,9 @@ from typing import Any, NamedTuple
 from sqlqueue._model.text.parsing import tidy
 from sqlqueue.errors import OptionError
 
-from ._types import Parsed
 from .errors import WrongUsage
 
-__all__ = ["ADDRESS", "Address", "binding"]
+__all__ = ["Address", "binding", "parse_address"]
 
 MAX_PORT = 65535
 SYNTAX = r"(?:(?:\[ ?(?P<ipv6>[^\s\[\]]*:[^\s\[\]]*) ?\]|(?P<host>[\w.-]+)) ?: ?)?\+?0*(?P<port>\d{1,5})"
@@ -36,16 +35,13 @@ class Address(NamedTuple):
         return f"port {bound_port}" if self.host is None else f"port {bound_port} of {self.host}"
 
 
-def _parse_address(text: str, name: str) -> Address:
+def parse_address(text: str, name: str) -> Address:
     # An empty host is refused: in "$HOST:9000", an unset variable must not open the port to everybody.
     found = re.fullmatch(SYNTAX, tidy(text))
     if found is None or int(found["port"]) > MAX_PORT:
         examples = "as in 9000, 127.0.0.1:9000 or [::1]:9000"
         raise OptionError(f"{name} must be PORT or HOST:PORT with a port up to {MAX_PORT}, {examples}, got {text!r}")
     return Address(found["ipv6"] or found["host"], int(found["port"]))
-
-
-ADDRESS = Parsed("address", _parse_address)
 
 
 @contextmanager
