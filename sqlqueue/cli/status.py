@@ -144,7 +144,9 @@ def _watch(queue: Queue, height: int) -> None:
 @takes_database
 def workers(as_json: bool) -> None:
     """
-    Show the running workers, and their jobs with how long each had run at the last heartbeat.
+    Show the running workers and their jobs.
+
+    A job's duration is as of its worker's last heartbeat.
     """
     queue = open_queue()
     found = queue.workers()

@@ -4,6 +4,7 @@ What a release has stored opens whole today, and its workers and producers work 
 
 import io
 import itertools
+import re
 from contextlib import ExitStack
 
 import pytest
@@ -47,6 +48,8 @@ def assert_whole(url, filled):
     assert difference(url, tables_of()) == []
 
 
+REVOCATION = re.compile(r"DO \$\$ DECLARE held record;.*?END \$\$;\n\n", re.DOTALL)
+"""It follows the steps, and changes no table."""
 PRINT_STEPS = """
 import sys
 from alembic.migration import MigrationContext
@@ -62,11 +65,9 @@ for dialect in ("postgresql", "mysql", "mariadb", "sqlite"):
 @pytest.mark.parametrize("name", CASES[1:])
 def test_the_migration_steps_of_a_release_are_frozen(built, name):
     version = built(name).python("-c", "from sqlqueue import migrations; print(migrations.VERSION)")
+    scripts = (REVOCATION.sub("", one.python("-c", PRINT_STEPS, version)) for one in (built(name), TODAY))
     # Older releases of SQLAlchemy print a table's options in any order.
-    released, today = (
-        [sorted(line.rstrip(";").replace(")", ") ").split()) for line in one.python("-c", PRINT_STEPS, version).splitlines()]
-        for one in (built(name), TODAY)
-    )
+    released, today = ([sorted(line.rstrip(";").replace(")", ") ").split()) for line in script.splitlines()] for script in scripts)
     assert ["CREATE", "TABLE", "sqlqueue_jobs"] in [words[1:] for words in released]
     assert today == released
 

@@ -43,7 +43,7 @@ def parse_value(text: str, name: str, *, quote: Callable[[str], str] | None = st
     if text in ("NaN", "Infinity", "-Infinity"):  # only Python's JSON has these
         return text
     with suppress(ValueError, RecursionError):
-        value: JSON = TYPED_JSON.decode(text.lstrip("\ufeff\u200b").strip())
+        value: JSON = TYPED_JSON.decode(text.strip())
         return value
     if not _is_nearly_json(text):
         return text
