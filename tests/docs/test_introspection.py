@@ -16,8 +16,9 @@ INSPECTING = re.compile(
     r"|__closure__|cell_contents|getclosurevars|get_(referrers|referents|objects)|getrefcount"
     r"|inspect\.(stack|trace)|traceback\.format_stack"
 )
-STORED_NAMES = {("_model/text/failure.py", f"sqlqueue.{name}") for name in ("_jobs.outcomes", "_outcomes")}
-STORED_NAMES.add(("_model/text/public_names.py", "sqlqueue._outcomes"))
+STORED_NAMES = {
+    (f"_model/text/{file}.py", f"sqlqueue.{name}") for file in ("failure", "public_names") for name in ("_jobs.outcomes", "_outcomes")
+}
 """Failures spell one value of `STORED_MODULES` in a still older way."""
 
 
