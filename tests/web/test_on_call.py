@@ -104,7 +104,8 @@ def ask_on_the_command_line(url: str, shop: SimpleNamespace) -> None:
     (line,) = ask("jobs list order_id=4711 --since 1h").splitlines()[1:]
     assert re.fullmatch(rf" *{shop.mail} +default +shop.send_receipt +done +4 of 5 +\S+ m?s +\d+ \w+ ago +order_id=4711", line)
     assert re.search(
-        r'(?s)result +"accepted".*problem 1.*problem 2.*attempt 3 failed on .*problem 3.*4 done in', ask(f"jobs show {shop.mail}")
+        r'(?s)result +"accepted".*problem 1.*problem 2.*attempt 3 failed on .*problem 3.*4 done after .* in 4 runs',
+        ask(f"jobs show {shop.mail}"),
     )
     assert re.search(r"shop.build_report +1 +0 % +[\d.]+ m?s", ask("jobs stats --since 6h"))
     assert f"it is behind job {shop.hung}," in ask(f"jobs show {shop.behind}")
