@@ -129,7 +129,6 @@ def test_the_first_screen_of_a_phone_has_the_queues_in_trouble(page, queue, engi
     rows = page.get_by_label("Queues that need attention").get_by_role("listitem")
     expect(rows).to_have_text(["billing paused", "mail 5 min behind", "reports only stopping workers"])
     expect(rows.last).to_be_in_viewport(ratio=1)
-    page.screenshot(path="/tmp/phone.png")
 
 
 @pytest.mark.parametrize("prefix", ["/aufträge", "/任务", "/my queue;1", "/a+b/100%"])
