@@ -232,3 +232,9 @@ def test_an_annotation_may_lead_to_any_number_of_classes(shop, define, last, is_
     module = define(f"{classes}C1500 = {last}\n@dataclass\nclass T:\n @property\n def first(self) -> C0: ...\ndef use(it: T): pass")
     id = shop.job(module.use, name="use").enqueue_now(module.T()).id
     assert (shop.arguments(id) == {"it": "(sensitive)"}) == is_sensitive
+
+
+@pytest.mark.parametrize("module", ["typing", "typing_extensions"])
+def test_the_string_of_a_literal_is_not_a_name(shop, define, module):
+    use = define(f"from {module} import Literal\ndef use(it: Literal['Sensitive']): pass").use
+    assert shop.arguments(shop.job(use, name="use").enqueue_now("Sensitive").id) == {"it": "Sensitive"}
