@@ -16,8 +16,6 @@ What a contributor types, and the same in CI:
     nox -s bench | chaos                measure; kill things
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

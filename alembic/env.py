@@ -2,8 +2,6 @@
 Runs this repository's one revision: on SQLQUEUE_URL, or on `alembic -x url=… upgrade head`.
 """
 
-from __future__ import annotations
-
 import os
 
 import sqlalchemy as sa

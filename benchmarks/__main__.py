@@ -5,8 +5,6 @@ Servers are private instances that wait for the disk, or what SQLQUEUE_TEST_*_UR
 over from one machine to another.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

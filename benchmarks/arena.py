@@ -2,8 +2,6 @@
 The contestants as the benchmark sees them: who takes part on which database, and the pipe to each one's process.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

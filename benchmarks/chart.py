@@ -2,8 +2,6 @@
 The chart of one report: how fast one worker process drains a queue, a panel a database.
 """
 
-from __future__ import annotations
-
 from html import escape
 from typing import Any
 

@@ -5,8 +5,6 @@ How long the dashboard's pages take over a million rows: `python -m benchmarks.d
 the oldest rows of its kind. Each round has a new `Queue` and dashboard, so no count comes from their cache.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

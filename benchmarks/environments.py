@@ -2,8 +2,6 @@
 A virtual environment for each peer: what it needs must not meet what we need.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil
@@ -66,7 +64,7 @@ def git(*arguments: str) -> str:
 def commit() -> str:
     try:
         return git("rev-parse", "--short", "HEAD") + (" with changes" if git("status", "--porcelain", "sqlqueue") else "")
-    except (CannotInstall, FileNotFoundError):
+    except CannotInstall, FileNotFoundError:
         return "unknown"
 
 

@@ -4,8 +4,6 @@ What `fair_by` and weighted queues achieve and cost: `python -m benchmarks.fairn
 One worker with ten slots, and a new database for each scenario. Without `--publish`, a median that misses its goal makes the exit code 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

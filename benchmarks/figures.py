@@ -2,8 +2,6 @@
 What was measured.
 """
 
-from __future__ import annotations
-
 import statistics
 from dataclasses import dataclass, field
 from typing import Any

@@ -2,8 +2,6 @@
 What many finished jobs cost claims, and whether pruning keeps up with a drain: `python -m benchmarks.finished`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -5,8 +5,6 @@ Ten jobs arrive each second, and each sleeps for 50 ms. The workers connect thro
 Without --kinds, --delays or --full, it runs the selection that the benchmarks page shows.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import os

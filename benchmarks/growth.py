@@ -2,8 +2,6 @@
 The workload `long-queue`: what a claim costs when there are very many jobs.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable

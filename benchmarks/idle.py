@@ -2,8 +2,6 @@
 The workload `idle`: what an idle worker costs. All databases are silent at the same time, so that a round takes the silence once.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

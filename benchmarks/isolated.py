@@ -5,8 +5,6 @@ Workers find their queue full. The first fifth of the jobs is the warm-up, in wh
 disk, while Redis writes nothing to it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -2,8 +2,6 @@
 The jobs of benchmarks/isolated.py, for sqlqueue and for Celery. Each appends the times of its start and its end to a file.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from functools import cache

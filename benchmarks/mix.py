@@ -2,8 +2,6 @@
 The jobs of the workload `mixed`: 90 % take 1 ms, 9 % take 100 ms and 1 % take 2 s. Standard library only, because the peers import it.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

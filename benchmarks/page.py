@@ -2,8 +2,6 @@
 Measures and publishes all figures of the benchmarks page, on one commit: `python -m benchmarks.page [SECTION…]`.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import subprocess

@@ -2,8 +2,6 @@
 A proxy in front of a database server, in a process of its own. It counts round trips and connections, and can delay them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import socket

@@ -4,8 +4,6 @@ Publishing: a run replaces figures.json, from which the chart, the manual's tabl
 `python -m benchmarks.publish REPORT.json` publishes an earlier run.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

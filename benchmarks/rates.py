@@ -6,8 +6,6 @@ trips. Each job is refused once and parked, which is the first phase. The second
 if the backlog would run out.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import time

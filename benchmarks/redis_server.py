@@ -2,8 +2,6 @@
 A private Redis on loopback, as Celery's broker.
 """
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 import time

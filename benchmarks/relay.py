@@ -5,8 +5,6 @@ The relay from PostgreSQL to a durable RabbitMQ queue beside faststream-outbox, 
     python -m benchmarks.relay --memory    also the worker's memory over a million messages
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

@@ -2,8 +2,6 @@
 All workloads but `long-queue` and `idle`. Each round runs a workload for every contestant, so that a slow minute affects all of them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -2,8 +2,6 @@
 What stored schedules cost an idle worker, and how fast due ones are pushed: `python -m benchmarks.schedules [DATABASE…]`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import tempfile

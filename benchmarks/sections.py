@@ -2,8 +2,6 @@
 The parts of the benchmarks page that stand between markers, and the tables that the smaller benchmarks write there.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import statistics

@@ -2,8 +2,6 @@
 The servers of the tests, with the disk waited for: every commit of a figure that is quoted has reached it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.servers import INSTANCES, MariaDB, MySQL, PostgreSQL, Server, Servers, find_program

@@ -6,8 +6,6 @@ The shards are emptied in turn, and then all at once. With fewer cores than busy
 So do as many separate queues of one shard each, which shows what is left for sharding.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

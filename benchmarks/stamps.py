@@ -2,8 +2,6 @@
 When which job was started: written by the handlers of all contestants, read by the benchmark. Standard library only.
 """
 
-from __future__ import annotations
-
 import itertools
 import mmap
 import os

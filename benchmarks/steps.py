@@ -2,8 +2,6 @@
 What jobs that wait for a signal cost, how soon a signal resumes one, and steps against DBOS's: `python -m benchmarks.steps`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

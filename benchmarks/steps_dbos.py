@@ -4,8 +4,6 @@ DBOS's side of benchmarks/steps.py, in its own environment: `python -m benchmark
 It has no Conductor key and exports no telemetry, so it talks to that database only.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterable

@@ -2,8 +2,6 @@
 The jobs and the worker of benchmarks/steps.py: `python -m benchmarks.steps_jobs URL FOLDER KIND [JOBS STEPS CONCURRENCY]`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from datetime import timedelta

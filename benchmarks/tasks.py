@@ -5,8 +5,6 @@ Workers find their queue full. The first fifth of the tasks is the warm-up, in w
 settlements to disk, while Redis writes nothing to it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

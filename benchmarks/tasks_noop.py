@@ -4,8 +4,6 @@ The no-op task of benchmarks/tasks.py. The environment chooses its library, and 
 `python -m benchmarks.tasks_noop COUNT` sends the backlog.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import ExitStack

@@ -2,8 +2,6 @@
 The jobs of the fleet benchmark, and when they arrive. Standard library only, because the peers import it.
 """
 
-from __future__ import annotations
-
 import random
 
 RATE = 10  # jobs per second

@@ -4,8 +4,6 @@ How long `sqlqueue migrate` takes on the tables of each release, with a million 
 Where a release can keep running, it also measures the longest push during the migration.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import tempfile

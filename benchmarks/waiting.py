@@ -5,8 +5,6 @@ No-op jobs, one worker with its defaults, and a new database for each workload. 
 earlier releases.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

@@ -4,8 +4,6 @@ Write the SQL in this folder from the steps in `sqlqueue/migrations/`.
     python schemas/write.py --write     after a change of the tables; without --write it only says what is not up to date
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -2,8 +2,6 @@
 `sqlqueue`, and `python -m sqlqueue`.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -25,8 +25,6 @@ Everything that sqlqueue raises on purpose.
 Errors of the database itself are never wrapped on the producer's side: a deadlock looks like a deadlock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Any

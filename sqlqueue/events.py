@@ -26,8 +26,6 @@ Events, which `queue.on` passes to listeners. No event carries values of argumen
         └── WorkerInterrupted        releases its running jobs, and stops at once
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Traces for OpenTelemetry: a span for each push, and one for each run, in the tra
 It needs the extra `opentelemetry`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -69,7 +67,7 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
         ):
             try:
                 yield
-            except (Release, Discard):
+            except Release, Discard:
                 raise
             except BaseException as error:
                 if not parts_of(queue).registry.find(context.name).signature.sensitive:

@@ -4,8 +4,6 @@ Metrics for Prometheus: what the workers of this process do, and what is on the 
 It needs the extra `prometheus`. `sqlqueue work --metrics-port 9000` serves them without any code.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from itertools import product
-from typing import Any, TypeVar
+from typing import Any
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, make_asgi_app, make_wsgi_app
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -45,7 +43,6 @@ from .events import (
 
 __all__ = ["Metrics"]
 
-T = TypeVar("T")
 STATUSES: Mapping[type[FinalEvent], str] = {
     JobProcessed: "done",
     JobRetrying: "retrying",
@@ -232,7 +229,7 @@ class _Queues(Collector):
             alive = sum(worker.alive for worker in found)
             workers.add_metric(["alive"], alive)
             workers.add_metric(["dead"], len(found) - alive)
-        except (SQLAlchemyError, SqlQueueError):
+        except SQLAlchemyError, SqlQueueError:
             is_up = 0
         yield from (jobs, blocked, oldest, lag, keyless, failed, exact, workers)
         yield _up(is_up)
@@ -258,7 +255,7 @@ class _Queues(Collector):
             return count
         return self._count_all("failed", partial(count_failed, tables=self._database.tables, where=[], limit=None))
 
-    def _count_all(self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
+    def _count_all[T](self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
         """
         Run a full count through the cache. Returns None if it takes too long.
         """

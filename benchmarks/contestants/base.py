@@ -5,8 +5,6 @@ The process imports everything once and never connects to anything itself: whate
 forks, so that no start of an interpreter is measured and no connection is shared.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -5,8 +5,6 @@ Claim a group and commit, run it, delete it and commit. It keeps none of the pro
 priorities, no renewal, no failed table.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal

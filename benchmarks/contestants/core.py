@@ -2,8 +2,6 @@
 The loop by hand once more, with SQLAlchemy Core instead of the bare driver.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -2,8 +2,6 @@
 The business row written through SQLAlchemy Core: the same statement and the same loop for every contestant.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -2,8 +2,6 @@
 sqlqueue: `push` and `push_many` in the caller's transaction, `Worker` with its defaults.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import mmap

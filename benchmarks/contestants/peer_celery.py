@@ -2,8 +2,6 @@
 Celery on Redis, with business rows in PostgreSQL. It pushes after their commit, and has no bulk push.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ DBOS: workflows without steps on a queue, enqueued by its client in the caller's
 Its tables share the database of the business rows. It has no Conductor key and exports no telemetry, so it talks to that database only.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -3,8 +3,6 @@ huey on SQLite: one thread, results not kept, the disk waited for as we do. It d
 whose worker dies is lost, and a push cannot join the caller's transaction; it has no push of many.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from collections.abc import Callable, Iterator

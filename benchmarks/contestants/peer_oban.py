@@ -2,8 +2,6 @@
 Oban for Python: on psycopg and uvloop, 100 jobs at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -2,8 +2,6 @@
 pgqueuer: asynchronous worker on asyncpg and uvloop; how many jobs it takes at once is a setting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

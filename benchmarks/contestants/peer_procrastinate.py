@@ -2,8 +2,6 @@
 procrastinate: asynchronous worker on psycopg, 20 jobs at once, finished jobs deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

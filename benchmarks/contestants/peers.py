@@ -2,8 +2,6 @@
 What the peers on PostgreSQL share. Standard library only; psycopg or asyncpg come with the peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Callable, Coroutine

@@ -3,8 +3,6 @@ What a process needs for its first push, after it has imported its database libr
 are inside the functions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -2,8 +2,6 @@
 python -m benchmarks.sustained: a steady load on a private PostgreSQL server, with a snapshot held in the middle.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

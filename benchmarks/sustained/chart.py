@@ -2,8 +2,6 @@
 The figures over time: a row for each figure, and a column for each kind of job.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from html import escape

@@ -2,8 +2,6 @@
 Runs the load, and takes the samples.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -2,8 +2,6 @@
 From samples and stamps to figures, and from those to a table.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise

@@ -2,8 +2,6 @@
 Queries for the progress of batches.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -2,26 +2,21 @@
 `queue.batches`: read the progress of batches, and change them while they run.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._lifecycle.batches import cancel_batch, forget_batch
 from sqlqueue._model.jobs.options import check_id, check_integer
 from sqlqueue._model.jobs.workflows import Workflow, batch
 from sqlqueue._model.runs.context import current_job
-from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import OptionError
 
 from .batch_queries import BatchInfo, get_batch, list_batches
 from .results import Results
-
-if TYPE_CHECKING:
-    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Batches"]
 

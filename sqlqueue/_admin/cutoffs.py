@@ -2,8 +2,6 @@
 The last id or time that a bulk action covers, read as it starts. Jobs that are pushed or fail later are left alone.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 `queue.finished`: the jobs that `keep` has kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 from collections.abc import Mapping

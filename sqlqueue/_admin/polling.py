@@ -2,8 +2,6 @@
 How often a caller polls while it waits for a result, a batch or an empty queue.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

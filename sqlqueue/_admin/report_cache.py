@@ -2,19 +2,16 @@
 A short cache for counts that read whole tables.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlqueue._database.connections.reporting import OutOfTime
 
 __all__ = ["MAX_CACHE_SECONDS", "Cache", "unless_out_of_time"]
 
-T = TypeVar("T")
 CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
 MAX_CACHE_SECONDS = 60.0  # even the slowest count is repeated this often
 CACHE_FACTOR = 20
@@ -38,7 +35,7 @@ class Cache:
         self._guard = threading.Lock()
         self._entries: dict[Hashable, _Entry] = {}
 
-    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T | None, float]:
+    def get[T](self, key: Hashable, compute: Callable[[], T]) -> tuple[T | None, float]:
         """
         Return a cached or newly computed value, and its age in seconds. A timeout gives None, and is cached too.
         """
@@ -63,7 +60,7 @@ class Cache:
             self._entries.clear()
 
 
-def unless_out_of_time(compute: Callable[[], T]) -> T | None:
+def unless_out_of_time[T](compute: Callable[[], T]) -> T | None:
     try:
         return compute()
     except OutOfTime:

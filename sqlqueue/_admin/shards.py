@@ -2,23 +2,19 @@
 Ask all shards at once.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from sqlqueue.errors import UnusableDatabase
 
 __all__ = ["COUNT_TIME_LIMIT", "PATIENCE", "ask_shards"]
 
-T = TypeVar("T")
 COUNT_TIME_LIMIT = 3.0  # seconds for each of the two counts of a scrape, or of a shard in the dashboard's overview
 PATIENCE = 2 * COUNT_TIME_LIMIT + 1  # less than the 10 s after which Prometheus gives up on a scrape
 
 
-def ask_shards(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | Exception]:
+def ask_shards[T](names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | Exception]:
     """
     Return each shard's answer or error. A shard that is down delays the call by a few seconds at most.
     """

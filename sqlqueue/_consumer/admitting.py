@@ -2,8 +2,6 @@
 The last stage of a claim: parks the jobs that have to wait for others, and puts back surplus rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

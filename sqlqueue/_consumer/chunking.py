@@ -2,14 +2,11 @@
 Groups the jobs of chunked handlers into chunks when they are claimed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from operator import attrgetter
-from typing import TypeAlias
 
 from sqlqueue._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 from sqlqueue._features.waiting.gate import keys_of
@@ -24,7 +21,7 @@ from .screening import Candidate
 
 __all__ = ["Chunker", "TakeById", "fill_filters"]
 
-TakeById: TypeAlias = Callable[[Lane, list[int]], list[Candidate]]
+type TakeById = Callable[[Lane, list[int]], list[Candidate]]
 """Leases and screens the jobs of a lane that have these ids."""
 
 MAX_CHUNK_BYTES = 4 * 2**20

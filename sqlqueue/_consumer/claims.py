@@ -9,8 +9,6 @@ A claim has four stages:
 The first three repeat until there are enough jobs. The last runs once, so that all keys are locked in one step.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable
 

@@ -2,8 +2,6 @@
 The parts that claim and settle for one worker, or for a loop of the application's own.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -6,8 +6,6 @@ claim records the death, and runs the job again, fails it, or puts it back becau
 first leaves the job to its worker for a while: see `_worker/policy/grace.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import IntEnum
 

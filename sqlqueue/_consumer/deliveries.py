@@ -2,14 +2,11 @@
 Claiming and settling by hand, for applications that run their own loop instead of a worker.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
-from typing import TypeAlias
 
 from sqlqueue._database import database_of
 from sqlqueue._database.queue_database import QueueDatabase
@@ -45,7 +42,7 @@ LOCKED_ROW_PAUSE = 0.05  # between the tries of a caller that waits for a renewa
 REPAIR_INTERVAL = 10.0
 MAX_WEIGHT = 1000
 
-Queues: TypeAlias = str | Sequence[str] | Mapping[str, int] | None
+type Queues = str | Sequence[str] | Mapping[str, int] | None
 
 
 class Deliveries:

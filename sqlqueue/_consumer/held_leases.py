@@ -2,8 +2,6 @@
 The transactions that renew leases, together with their holds and their jobs' progress.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict

@@ -2,8 +2,6 @@
 Runs claims in short transactions, and deals with their errors.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -2,8 +2,6 @@
 Lanes, and the query that finds all of them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 Finds the due jobs that claims skip because another transaction has locked them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import sqlalchemy as sa

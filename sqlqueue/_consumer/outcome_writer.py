@@ -2,8 +2,6 @@
 Writes the outcome of each delivery exactly once, even if the reply to a COMMIT is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace

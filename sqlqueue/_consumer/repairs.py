@@ -5,8 +5,6 @@ Nothing hands a turn or a slot on when a worker dies, when a push replaces the h
 Workers look for such stalls every second, so they cost a delay and never a job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 Limits how often a consumer runs each costly query.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 
 __all__ = ["CHEAP_CLAIM", "CHEAP_SEARCH", "FULL_SCAN", "REGULAR", "Budget"]

@@ -2,8 +2,6 @@
 Checks of the server and the tables, which the start of a worker and `doctor` share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import sqlalchemy as sa

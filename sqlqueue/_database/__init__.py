@@ -8,8 +8,6 @@ The schema, connections and transactions.
 error means.
 """
 
-from __future__ import annotations
-
 from .connections.connecting import SLOW_CONNECT
 from .connections.engines import consumer_engine, producer_engine
 from .dialects.base import (

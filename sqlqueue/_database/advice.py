@@ -2,8 +2,6 @@
 What to tell an operator about an error of the database.
 """
 
-from __future__ import annotations
-
 from sqlqueue.errors import UnusableDatabase
 
 from .errors import ErrorKind, first_line, kind_of

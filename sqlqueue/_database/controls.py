@@ -4,8 +4,6 @@ The controls: named values, such as the requests to all workers to pause a queue
 All names are here. `docs/contributing/stored-values.md` says what follows each prefix, and what the values are.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from datetime import datetime

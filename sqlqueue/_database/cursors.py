@@ -2,8 +2,6 @@
 Sends the most frequent statements through the driver's cursor, which saves SQLAlchemy's context, result and rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from types import SimpleNamespace

@@ -2,8 +2,6 @@
 Classifies errors of the database by what to do about them.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Any, cast
 

@@ -4,23 +4,19 @@ Dialect-specific SQL expressions, such as the clock. `dialects/` renders them.
 There is one clock, the database's, in UTC. It has the same format as bound values.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import mysql
 from sqlalchemy.engine import Dialect
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
+lazy from sqlalchemy.dialects import postgresql, sqlite
 
 from .schema import INNODB, Instant
-
-if TYPE_CHECKING:
-    from sqlalchemy.dialects import postgresql, sqlite
 
 __all__ = [
     "UNICODE_TEXT",

@@ -2,8 +2,6 @@
 Finds the workers that have missed a heartbeat.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import sqlalchemy as sa

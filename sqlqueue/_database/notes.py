@@ -2,8 +2,6 @@
 Advice from a check of the setup.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["Note"]

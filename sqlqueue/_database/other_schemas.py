@@ -2,8 +2,6 @@
 Finds the queue's tables under another schema name, as when Alembic's env.py has set a `search_path`.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from .dialects.urls import database_of

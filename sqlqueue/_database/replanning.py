@@ -2,8 +2,6 @@
 Statements with a changing SQL comment, which makes PostgreSQL plan them anew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any

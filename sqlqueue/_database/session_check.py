@@ -4,8 +4,6 @@ For `doctor`: whether workers could end the transaction of a handler whose host 
 It tries that on a session of its own.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress

@@ -2,8 +2,6 @@
 Where a session leads: to which of a queue's shards, or to another database than the queue's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 Detects a pooler in transaction mode. A worker forced to listen through one would leak its settings to other clients.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from . import database_of

@@ -2,8 +2,6 @@
 The TCP socket under a driver's connection.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -2,8 +2,6 @@
 Statements that several features need, on any database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
 from typing import Any

@@ -2,8 +2,6 @@
 Repairs missing or invalid tables, columns and indexes. Like a migration, it avoids blocking tables in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

@@ -6,8 +6,6 @@ an attempt. If nothing works, the search stops and goes on after a backoff, with
 So an outage costs few calls, and the search ends however many items are bad.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby

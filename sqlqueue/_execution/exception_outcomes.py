@@ -2,8 +2,6 @@
 Decides what becomes of a job whose call has raised. Nothing here changes a job or a run.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from dataclasses import replace

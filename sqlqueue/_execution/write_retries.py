@@ -2,8 +2,6 @@
 For how long a run repeats a write on which its finished work depends: the record of a step, or the send of a task.
 """
 
-from __future__ import annotations
-
 import time
 
 from sqlalchemy.exc import OperationalError

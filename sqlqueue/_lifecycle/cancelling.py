@@ -2,8 +2,6 @@
 Removing jobs on an operator's behalf.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ Only the job and its unique key are locked. Its turn, its slot of a limit and it
 workers, who would otherwise wait for that transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 Stores the findings of jobs in a header, which survives claims, parking, and workers of earlier releases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -2,8 +2,6 @@
 Completing jobs in the transaction of their handler. It runs on the application's connection, at any isolation level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from contextlib import nullcontext
 

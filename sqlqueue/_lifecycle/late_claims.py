@@ -5,8 +5,6 @@ At REPEATABLE READ, InnoDB keeps the lock on a row that no longer matches. The r
 the caller's transaction ends, and would then start a second time.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from sqlqueue._database import has_steps

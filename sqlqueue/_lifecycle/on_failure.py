@@ -2,8 +2,6 @@
 The jobs that `on_failure` pushes, in the transaction that fails a job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

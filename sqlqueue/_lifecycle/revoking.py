@@ -4,8 +4,6 @@ Revoking Celery's tasks.
 Each task's payload lists the keys that revoke it, so its row need not be found, and it may be pushed later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import timedelta
 

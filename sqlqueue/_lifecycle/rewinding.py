@@ -2,8 +2,6 @@
 The retry of a failed job from one of its steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

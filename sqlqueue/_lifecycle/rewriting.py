@@ -2,8 +2,6 @@
 A retry by Celery or Dramatiq overwrites the task's row, so the job keeps its id, its turn and its unique key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import sqlalchemy as sa

@@ -8,8 +8,6 @@ Like Celery's acknowledgement, a mark does not wait for the disk. If the databas
 lease ends without a settlement, the task runs again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 

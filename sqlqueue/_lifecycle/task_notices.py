@@ -5,8 +5,6 @@ A notice is written in the transaction that removes the task, so it is not lost,
 the library nor its backend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, cast

@@ -2,8 +2,6 @@
 The thresholds of a worker's health, in seconds and in ascending order. Most are ages of its last heartbeat.
 """
 
-from __future__ import annotations
-
 __all__ = [
     "ALIVE_FOR",
     "DEAD_AFTER",

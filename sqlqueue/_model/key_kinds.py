@@ -5,8 +5,6 @@ Released versions have stored these formats, so they never change. `docs/contrib
 other columns mean for each kind. The journal's keys are in `migrations/_journal.py`, because a downgrade reads them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from enum import StrEnum

@@ -5,8 +5,6 @@ That depends on whose fault it was. The code that catches an error classifies it
 occurred. Nothing here reads an error's text. Single jobs, chunks and relays all use this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from .arguments.encryption import MissingKey, TamperedValue

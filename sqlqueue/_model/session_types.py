@@ -1,20 +1,34 @@
 """
-What a push takes as its first argument.
+What a push takes as its first argument, and SQLAlchemy's async classes for annotations.
+
+SQLAlchemy's asyncio extension cannot be imported without greenlet. Inspecting a signature resolves its lazy imports,
+but not the value of an alias. So an annotation names those classes only through these aliases.
 """
 
-from __future__ import annotations
+from typing import Any
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+lazy from sqlalchemy import Connection
+lazy from sqlalchemy.ext import asyncio
+lazy from sqlalchemy.orm import Session, scoped_session
 
-if TYPE_CHECKING:
-    from sqlalchemy import Connection
-    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
-    from sqlalchemy.orm import Session, scoped_session
+__all__ = [
+    "AnyAsyncSession",
+    "AnySession",
+    "AsyncConnection",
+    "AsyncEngine",
+    "AsyncScopedSession",
+    "AsyncSession",
+    "AsyncTransaction",
+    "Transaction",
+]
 
-__all__ = ["AnyAsyncSession", "AnySession", "AsyncTransaction", "Transaction"]
+type AsyncConnection = asyncio.AsyncConnection
+type AsyncEngine = asyncio.AsyncEngine
+type AsyncScopedSession = asyncio.async_scoped_session[Any]
+type AsyncSession = asyncio.AsyncSession
 
-AnySession: TypeAlias = "Session | scoped_session[Any] | Connection"
-AnyAsyncSession: TypeAlias = "AsyncSession | AsyncConnection | async_scoped_session[Any]"
-Transaction: TypeAlias = "Session | Connection"
+type AnySession = Session | scoped_session[Any] | Connection
+type AnyAsyncSession = AsyncSession | AsyncConnection | AsyncScopedSession
+type Transaction = Session | Connection
 """What the function of a step may take."""
-AsyncTransaction: TypeAlias = "AsyncSession | AsyncConnection"
+type AsyncTransaction = AsyncSession | AsyncConnection

@@ -2,8 +2,6 @@
 Tracks transactions that have pushed jobs: sends events and wakeups after the commit, or warns if there is none.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys
@@ -34,7 +32,7 @@ __all__ = [
     "open_transaction",
 ]
 
-Action = Callable[[], object]
+type Action = Callable[[], object]
 
 LIBRARIES = ("sqlqueue", "sqlalchemy", "celery", "dramatiq")
 NO_COMMIT = "its session has ended without session.commit()"

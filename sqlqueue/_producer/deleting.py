@@ -2,8 +2,6 @@
 Deleting a job in the caller's transaction.
 """
 
-from __future__ import annotations
-
 from sqlqueue._lifecycle.deleting import delete_job
 from sqlqueue._model.session_types import AnySession
 

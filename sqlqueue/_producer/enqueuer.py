@@ -2,13 +2,11 @@
 Pushing without passing a session: in the application's current one, or in a transaction of the queue's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -35,7 +33,7 @@ from .run_sessions import RunSessions, sessions_of
 
 __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
 
-CurrentSession: TypeAlias = Callable[[], object]
+type CurrentSession = Callable[[], object]
 
 OWN_LOCK = (
     "enqueue_now() commits on a connection of its own, and {}. "

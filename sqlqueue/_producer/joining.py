@@ -2,8 +2,6 @@
 `Queue.joining`: the blocks in which sends of tasks are part of the application's transaction.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -2,8 +2,6 @@
 Pushes that come after the end of their transaction, as in a listener of the commit or in a background task.
 """
 
-from __future__ import annotations
-
 from sqlalchemy.exc import InvalidRequestError
 
 from sqlqueue._database.connections.sessions import sync_session

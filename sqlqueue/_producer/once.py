@@ -2,8 +2,6 @@
 Taking the keys of `Queue.once` in the caller's transaction.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from sqlqueue._database.expressions import microseconds

@@ -2,8 +2,6 @@
 Tasks sent inside `queue.joining` on an AsyncSession. The sender cannot await, so they stay in memory until the commit.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Writes a push as SQL text, for a trigger or a program in another language.
 Such statements are stored in users' databases and programs, so every later release has to run the rows that they write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

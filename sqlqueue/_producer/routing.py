@@ -2,12 +2,10 @@
 Where a write in the caller's transaction goes: to which shard and connection, or to a test that intercepts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 import sqlalchemy as sa
 from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementError
@@ -21,18 +19,13 @@ from sqlqueue._features.steps.signals import Answer
 from sqlqueue._model.jobs.job import BoundJob, Pushed
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import Workflow
-from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 from sqlqueue._model.telemetry.event_bus import Listeners
 
 from .after_commit import LocalWakeups
 from .late_pushes import refuse_if_ended
 
-if TYPE_CHECKING:
-    from sqlqueue._model.session_types import AnyAsyncSession
-
 __all__ = ["Interceptor", "Recipient", "Router", "writing_arguments"]
-
-T = TypeVar("T")
 
 
 class Recipient(Protocol):
@@ -141,7 +134,7 @@ class Router:
         if not self._takes_any_session:
             check_session(session, method)
 
-    async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T]) -> T:
+    async def run_sync[T](self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T]) -> T:
         """
         Run `call` with the synchronous session inside an AsyncSession or AsyncConnection.
         """

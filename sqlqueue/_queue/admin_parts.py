@@ -2,10 +2,7 @@
 The parts of a queue that a push does not need. They are imported and built on first use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 import sqlalchemy as sa
 
@@ -25,8 +22,6 @@ from sqlqueue._schedules.declared import DeclaredSchedules
 from sqlqueue._schedules.schedules import Schedules
 
 __all__ = ["AdminParts", "JoinedReports"]
-
-T = TypeVar("T")
 
 
 class AdminParts:
@@ -73,5 +68,5 @@ class _JoinedDatabase(QueueDatabase):
         super().__init__(database.tables, session_factory=None, shard=database.shard)
         self._connection = connection
 
-    def read(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
+    def read[T](self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
         return operation(self._connection)

@@ -2,8 +2,6 @@
 The methods of `Queue` that claim and settle jobs without a worker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 

@@ -2,8 +2,6 @@
 The methods of `Queue` that pause and clear queues, cancel jobs and restart workers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 

@@ -2,22 +2,15 @@
 The methods of `Queue` that open or join a transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING, Any
 
 from sqlalchemy.orm import Session
 
 from sqlqueue._database.connections import zope
-from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.session_types import AnySession, AsyncScopedSession, AsyncSession
 
 from .parts import HasParts
-
-if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
-
 
 __all__ = ["SessionMethods"]
 
@@ -47,16 +40,14 @@ class SessionMethods(HasParts):
         Raises:
             NotConfigured: the queue has only a synchronous Engine, or a URL and no async driver for it.
         """
-        from sqlalchemy.ext.asyncio import AsyncSession
+        from sqlalchemy.ext import asyncio
 
-        async with await self._database.sessions.new_async_session(AsyncSession) as session:
+        async with await self._database.sessions.new_async_session(asyncio.AsyncSession) as session:
             with await self._database.sessions.pin_async(session):
                 async with session.begin():
                     yield session
 
-    def joining(
-        self, session: AnySession | AsyncSession | async_scoped_session[Any], /
-    ) -> AbstractContextManager[None]:
+    def joining(self, session: AnySession | AsyncSession | AsyncScopedSession, /) -> AbstractContextManager[None]:
         """
         Make Celery and Dramatiq sends in this block part of the session's transaction.
 

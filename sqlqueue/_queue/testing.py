@@ -2,26 +2,18 @@
 The methods of `Queue` that call the testing kit, which loads its modules on first use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from sqlalchemy.engine import Engine
 
 from sqlqueue import testing
-from sqlqueue._model.session_types import AnySession
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession, AsyncEngine
 
 from .parts import HasParts
-
-if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncEngine
-
-    from sqlqueue._model.session_types import AnyAsyncSession
-
-    from . import Queue
+lazy from . import Queue
 
 __all__ = ["TestingMethods"]
 

@@ -2,8 +2,6 @@
 Turns cron expressions, as people and other schedulers write them, into what cronsim reads.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -5,8 +5,6 @@ Fields that have no column in table version 1 are kept as JSON "notes" in the co
 same code.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import defaultdict

@@ -2,8 +2,6 @@
 Pushes the jobs of declared or stored schedules whose rows the caller has locked.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Iterable, Sequence

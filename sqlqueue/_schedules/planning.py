@@ -2,8 +2,6 @@
 Decides which of a schedule's past due times are pushed, and which are skipped.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import NamedTuple
 

@@ -2,8 +2,6 @@
 When a schedule is due: a cron expression in a time zone, or an interval.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

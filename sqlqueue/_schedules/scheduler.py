@@ -2,14 +2,12 @@
 Lets a worker push the jobs of schedules when they are due.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -30,7 +28,6 @@ from .values import Schedule
 
 __all__ = ["Scheduler"]
 
-T = TypeVar("T")
 
 LATE = timedelta(seconds=5)  # workers fire a schedule within about a second
 CONFIRM_EVERY = LIVE / 4  # so that a rule outlasts a few failed confirmations
@@ -258,7 +255,7 @@ class Scheduler:
             log_error(name, text)
         return len(firings) + len(errors)
 
-    def _push(self, operation: Callable[[sa.Connection], T]) -> T:
+    def _push[T](self, operation: Callable[[sa.Connection], T]) -> T:
         """
         Write without waiting for locks: one thread serves all schedules, and a unique key may stay locked for long.
 

@@ -2,8 +2,6 @@
 Turns a library's tasks into jobs, and its messages into rows.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -11,7 +9,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from sqlqueue._database import DATABASE_ERRORS, database_of, kind_of
 from sqlqueue._execution.write_retries import Patience
@@ -36,7 +34,6 @@ from .text import job_name
 
 __all__ = ["SEND_OPTIONS", "Bridge", "clamped", "each_shard"]
 
-T = TypeVar("T")
 
 MAX_PASSED_ON = 16 * 1024 * 1024
 """The size limit of messages that carry results, which no caller could make smaller."""
@@ -238,7 +235,7 @@ def _passing_headers_on(id: str | None = None) -> AbstractContextManager[None]:
     return falling_back_on(run.delivery.headers)
 
 
-def _patiently(call: Callable[[], T], seconds: float = 0.0) -> T:
+def _patiently[T](call: Callable[[], T], seconds: float = 0.0) -> T:
     """
     Retry `call` during a database outage: for `seconds`, and inside a run for as long as its worker waits.
 

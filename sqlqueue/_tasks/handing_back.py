@@ -4,8 +4,6 @@ The database's side of `sqlqueue hand-back`, which moves tasks to a broker.
 A task is published while its row is locked, so no worker can claim it, and the same transaction then deletes the row.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

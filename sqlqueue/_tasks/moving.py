@@ -2,8 +2,6 @@
 What `take-over` and `hand-back` need from a library, and what they report. Senders and workers do not import it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager

@@ -2,8 +2,6 @@
 One run of a task, as the sends inside it and its adapter see it.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Iterator

@@ -2,8 +2,6 @@
 Converts a library's JSON and task names to sqlqueue's.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -2,8 +2,6 @@
 The worker of a queue with shards: an ordinary worker for each, in one process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -2,8 +2,6 @@
 Knows which threads of a worker are held up outside the database, which usually means in the application's code.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Iterator

@@ -2,8 +2,6 @@
 Notices that the file of an SQLite database has been deleted or replaced. Open connections would stay on the old one.
 """
 
-from __future__ import annotations
-
 import os
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 A worker's state for readiness and liveness probes.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["STARTING", "Health"]

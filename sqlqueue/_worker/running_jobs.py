@@ -2,8 +2,6 @@
 Tells an operator about the running jobs: where they are, and that a stopping worker waits for them.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -2,8 +2,6 @@
 The settings and environment that a worker's services share.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -2,8 +2,6 @@
 The threads of a worker, and how it ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

@@ -2,8 +2,6 @@
 Wakes a service before its next pass is due.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import socket

@@ -2,8 +2,6 @@
 Worker: what an application starts and stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -5,12 +5,10 @@ There are several if a factory is called twice, or if a second object only sends
 application of the process, so having a task does not show which one is meant.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from celery.app.defaults import DEFAULTS
 from celery.local import Proxy
@@ -22,11 +20,9 @@ from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.bridge import Bridge
 from sqlqueue.errors import OptionError, RegistrationError
+lazy from sqlqueue._tasks.moving import OtherBroker
 
 from ._library import CeleryLibrary
-
-if TYPE_CHECKING:
-    from sqlqueue._tasks.moving import OtherBroker
 
 __all__ = ["Applications"]
 

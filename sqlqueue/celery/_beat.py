@@ -5,8 +5,6 @@ Each pushes a small job that lets Celery's scheduler send the task, in the trans
 task is sent once for each due time, with its signals, its lazy arguments and an id of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from itertools import groupby
 

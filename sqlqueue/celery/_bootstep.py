@@ -2,8 +2,6 @@
 The bootstep through which Celery's own worker hands over to sqlqueue. See `_command/`.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

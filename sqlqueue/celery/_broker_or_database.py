@@ -2,8 +2,6 @@
 Decides whether a send or a connection of an attached application goes to the database or to a broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial

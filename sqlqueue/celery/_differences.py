@@ -2,8 +2,6 @@
 Startup warnings and errors for Celery configuration that sqlqueue does not honour.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Iterator
 from typing import Any, NoReturn

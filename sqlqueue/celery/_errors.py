@@ -4,10 +4,8 @@ Errors that are both SQLAlchemy's and Kombu's `OperationalError`, which Celery r
 Result backends and the failed table store the names of this module and its classes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from kombu import exceptions
 from sqlalchemy import exc
@@ -15,8 +13,6 @@ from sqlalchemy import exc
 from sqlqueue._database import ErrorKind, kind_of
 
 __all__ = ["translating_outages"]
-
-T = TypeVar("T")
 
 
 class DBAPIError(exc.DBAPIError, exceptions.OperationalError):  # type: ignore[misc]  # Kombu has no types
@@ -63,7 +59,7 @@ SUBCLASSES: dict[type[Exception], type[Exception]] = {
 }
 
 
-def translating_outages(call: Callable[[], T]) -> T:
+def translating_outages[T](call: Callable[[], T]) -> T:
     """
     Run `call`. Re-raise a database outage as an error that is also Kombu's `OperationalError`.
     """

@@ -2,8 +2,6 @@
 Celery's events have no broker to go to, so they are dropped with a warning.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from celery.events.dispatcher import EventDispatcher

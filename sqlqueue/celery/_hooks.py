@@ -2,8 +2,6 @@
 Lets the CLI and the dashboard show and edit a Celery task.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kombu import serialization

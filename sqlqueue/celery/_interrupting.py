@@ -2,8 +2,6 @@
 Soft time limits, and the termination of a task that runs in a thread. A hard limit is the job's timeout.
 """
 
-from __future__ import annotations
-
 import math
 import signal
 import threading
@@ -11,7 +9,7 @@ import time
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from celery.exceptions import SoftTimeLimitExceeded
 
@@ -23,7 +21,6 @@ from sqlqueue._tasks.runs import TaskRun, current_task
 
 __all__ = ["Interruptions", "holding_soft_limit", "protect_chords"]
 
-T = TypeVar("T")
 
 TIME_TO_END = 1.0
 """Seconds for which a soft limit spares a task that is ending anyway."""
@@ -43,7 +40,7 @@ class Interruptions:
         self._timeouts = Timeouts()
         ending.close()
 
-    def call(self, call: Callable[[], T], run: TaskRun, soft_limit: float | None) -> T:
+    def call[T](self, call: Callable[[], T], run: TaskRun, soft_limit: float | None) -> T:
         kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
         if soft_limit:
             takes_signals = kind is ThreadWatch and threading.current_thread() is threading.main_thread()
@@ -70,7 +67,7 @@ class Interruptions:
             has_ended = True
 
 
-def _call_in_child(call: Callable[[], T], hard_limit: object) -> T:
+def _call_in_child[T](call: Callable[[], T], hard_limit: object) -> T:
     """
     Run a task so that its hard time limit also interrupts blocking calls, and `finally` blocks run before the kill.
     """
@@ -84,7 +81,7 @@ def _call_in_child(call: Callable[[], T], hard_limit: object) -> T:
         signal.signal(signal.SIGWINCH, previous)
 
 
-def holding_soft_limit(send: Callable[[], T], run: TaskRun) -> T:
+def holding_soft_limit[T](send: Callable[[], T], run: TaskRun) -> T:
     """
     Call `send`, and defer a soft time limit until it has returned.
 
@@ -103,7 +100,7 @@ class _SoftLimit:
         self.is_sending = False
         self._watch = watch
 
-    def hold_during(self, send: Callable[[], T]) -> T:
+    def hold_during[T](self, send: Callable[[], T]) -> T:
         earlier_retry = self.run.resent
         self._watch.shielded(self._hold)()
         try:
@@ -135,7 +132,7 @@ class _SignalWatch(ThreadWatch):
     Unlike an exception that another thread sets, a signal also ends a sleep or a read.
     """
 
-    def run(self, call: Callable[[], T]) -> T:
+    def run[T](self, call: Callable[[], T]) -> T:
         previous = signal.signal(signal.SIGUSR1, self._raise)
         try:
             return super().run(call)

@@ -2,8 +2,6 @@
 Celery's loggers in a worker. sqlqueue sets up the handlers, unless the application has.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

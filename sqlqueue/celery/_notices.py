@@ -2,8 +2,6 @@
 Runs notices: tells Celery that sqlqueue has ended a task, with the calls that Celery's worker would make.
 """
 
-from __future__ import annotations
-
 import logging
 import signal
 from datetime import UTC, datetime

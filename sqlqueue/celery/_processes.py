@@ -2,8 +2,6 @@
 Startup and shutdown of the processes that run Celery's tasks.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -2,10 +2,7 @@
 The queries for `celery inspect`, probes and queue counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
 import sqlalchemy as sa
 from kombu.exceptions import OperationalError
@@ -20,8 +17,6 @@ from sqlqueue._tasks.bridge import each_shard
 
 __all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
 
-T = TypeVar("T")
-
 
 class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
     """
@@ -29,7 +24,7 @@ class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
     """
 
 
-def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:
+def read_shards[T](queue: Queue, query: Callable[..., T], *, needs_all: bool) -> dict[str | None, T]:
     """
     Call `query(connection, tables)` on each shard. Returns the results by the name of the shard.
 

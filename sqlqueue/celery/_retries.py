@@ -2,8 +2,6 @@
 Finds out whether a task that raises `Retry` has sent one. Its base class may have dropped or deferred the send.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from weakref import WeakValueDictionary

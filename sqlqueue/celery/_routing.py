@@ -2,8 +2,6 @@
 Works out which queues and which broker Celery would send a message to.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
@@ -117,7 +115,7 @@ def _has_virtual_broker(app: Celery) -> bool:
 def _is_virtual(url: str | None, transport: Any) -> bool:
     try:
         return issubclass(kombu.Connection(url, transport=transport).get_transport_cls(), virtual.Transport)
-    except (AttributeError, ImportError, KeyError):  # its client is gone, and that of AMQP comes with Kombu
+    except AttributeError, ImportError, KeyError:  # its client is gone, and that of AMQP comes with Kombu
         return True
 
 

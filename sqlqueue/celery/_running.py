@@ -2,8 +2,6 @@
 Runs a task through `celery.app.trace`, as Celery's worker does.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os

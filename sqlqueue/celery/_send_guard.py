@@ -2,8 +2,6 @@
 Wraps each send: defers a soft time limit, raises outages as Kombu's error, and records errors that Celery only logs.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import traceback

@@ -2,8 +2,6 @@
 The Kombu producer that writes Celery's messages as jobs.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

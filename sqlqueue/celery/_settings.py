@@ -2,8 +2,6 @@
 Reads the `sqlqueue_*` settings for our Celery loader, and builds the Queue that they describe.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from typing import Any

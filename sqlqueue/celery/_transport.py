@@ -2,8 +2,6 @@
 The Kombu transport of an attached application. It can only probe the database, and count or purge a queue.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, NamedTuple, NoReturn
 

@@ -2,8 +2,6 @@
 Click types for durations, sizes, timestamps and choices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any

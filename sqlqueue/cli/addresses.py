@@ -2,8 +2,6 @@
 The addresses that `--health-port` and `--metrics-port` listen on.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 What all commands share: options for the application and its database, and one-line errors.
 """
 
-from __future__ import annotations
-
 import importlib
 import logging
 import os
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import click
 
@@ -59,8 +57,8 @@ __all__ = [
     "with_options",
 ]
 
-Decorator: TypeAlias = Callable[[Any], Any]
-Lookup: TypeAlias = Callable[[re.Match[str], str], App]
+type Decorator = Callable[[Any], Any]
+type Lookup = Callable[[re.Match[str], str], App]
 
 PREFIX = "sqlqueue_"
 LOADED_APP = "sqlqueue.app"
@@ -103,7 +101,7 @@ def user_code(setting: str) -> Iterator[None]:
     """
     try:
         yield
-    except (KeyboardInterrupt, click.ClickException):
+    except KeyboardInterrupt, click.ClickException:
         raise
     except BaseException as error:  # a module may call sys.exit()
         inside = error.__traceback__

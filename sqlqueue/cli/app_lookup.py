@@ -2,8 +2,6 @@
 Resolves `--app` to the application's Queue.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -2,8 +2,6 @@
 `sqlqueue batches list`, `show` and `cancel`.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import asdict
 

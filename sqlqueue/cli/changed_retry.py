@@ -3,8 +3,6 @@
 retries the job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import click

@@ -2,8 +2,6 @@
 `sqlqueue pause`, `resume`, `clear` and `restart`: commands for whole queues and all workers.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Sequence
 

@@ -2,8 +2,6 @@
 `sqlqueue copy`: copies a queue to another database.
 """
 
-from __future__ import annotations
-
 import click
 
 from sqlqueue._admin.storage.copying import copy_queue

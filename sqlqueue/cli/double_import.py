@@ -4,8 +4,6 @@ Finds an application that is imported under two names, such as `src.acme` and `a
 Python then runs its modules twice, so its jobs are registered with another Queue, or under other names.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

@@ -2,8 +2,6 @@
 Loads the dotenv file that `--env-file` or `env_file` names.
 """
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Mapping

@@ -2,8 +2,6 @@
 The CLI's exceptions, which print as one line.
 """
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 Enters the context of a Flask application, as the `flask` command does.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

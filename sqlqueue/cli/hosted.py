@@ -4,8 +4,6 @@ Our worker inside `celery worker` or `dramatiq`, which keep the main thread and 
 The command's flags choose queues and concurrency. Our other options come from the variable `SQLQUEUE_WORKER_OPTIONS`.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -2,10 +2,8 @@
 Options and helpers shared by the job commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -30,8 +28,6 @@ __all__ = [
     "takes_limit",
     "takes_queue",
 ]
-
-T = TypeVar("T")
 
 
 class _Id(click.IntRange):
@@ -102,7 +98,7 @@ def change_each(
         raise Failure("; ".join(reasons + locked))
 
 
-def open_with_cutoff(read_cutoff: Callable[[QueueDatabase], T], *, needs_app: bool = False) -> tuple[Queue, T]:
+def open_with_cutoff[T](read_cutoff: Callable[[QueueDatabase], T], *, needs_app: bool = False) -> tuple[Queue, T]:
     """
     Open the queue, and read an id or time that excludes later jobs. It is read on all shards before any is changed.
     """

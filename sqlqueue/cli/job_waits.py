@@ -2,8 +2,6 @@
 Explains why `sqlqueue jobs run` left a job unchanged, and which command ends its wait.
 """
 
-from __future__ import annotations
-
 from sqlqueue._admin.jobs.display import can_run_now, why_not_run
 from sqlqueue._admin.jobs.step_queries import StepInfo
 from sqlqueue._model.runs.steps import Kind

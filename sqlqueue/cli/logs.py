@@ -2,8 +2,6 @@
 The log of a worker on stderr, as text or JSON, beside whatever the application has configured.
 """
 
-from __future__ import annotations
-
 import copy
 import logging
 import logging.handlers

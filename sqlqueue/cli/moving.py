@@ -2,8 +2,6 @@
 `sqlqueue take-over` and `hand-back`: move tasks between a broker and the database.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

@@ -2,8 +2,6 @@
 Text for terminals: escapes, tables, ages.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -2,8 +2,6 @@
 What `--health-port` serves: `/live` and `/ready`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import socketserver

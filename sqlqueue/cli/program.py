@@ -4,8 +4,6 @@ The group of all commands.
 It imports commands lazily, so `--help` and `--version` load neither SQLAlchemy nor the queue.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections import UserDict

@@ -2,8 +2,6 @@
 The settings in pyproject.toml, and the search for that file from a subdirectory.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tomllib

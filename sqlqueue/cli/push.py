@@ -2,8 +2,6 @@
 `sqlqueue push`: pushes one job, or prints the SQL that does.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -2,8 +2,6 @@
 `sqlqueue schedules list`, `pause`, `resume`, `run` and `forget`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 

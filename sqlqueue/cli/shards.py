@@ -2,12 +2,10 @@
 Commands on a queue with shards. Each command knows one database, and runs once for each shard.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
-from typing import Any, TypeAlias
+from typing import Any
 
 import click
 
@@ -25,7 +23,7 @@ CURRENT_SHARD = "sqlqueue.shard"
 FIRST_ANSWER = "sqlqueue.first_answer"
 ID_OPTIONS = ("id", "ids", "more_ids", "batch", "before_id")
 
-Question: TypeAlias = Callable[[QueueDatabase], object]
+type Question = Callable[[QueueDatabase], object]
 
 
 class HasShards(Exception):

@@ -2,8 +2,6 @@
 `sqlqueue signal`, `post` and `signals`: send a signal or a value for a mailbox, and list those that no job has taken.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 import click

@@ -2,8 +2,6 @@
 `sqlqueue status`, `workers` and `health`: how the queues and the workers are doing.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

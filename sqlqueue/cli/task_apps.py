@@ -2,8 +2,6 @@
 Resolves `--app` to the Queue of a Celery application or a Dramatiq broker.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from contextlib import suppress

@@ -2,8 +2,6 @@
 Restores the terminal after a worker has ended while a job was waiting at a debugger's prompt.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ none.
 The pushes, the worker and the commands are real. Only the database is a temporary file.
 """
 
-from __future__ import annotations
-
 import shlex
 import tempfile
 from collections.abc import Callable

@@ -2,8 +2,6 @@
 The shop behind `sqlqueue demo --web`: real jobs on a real worker, with simulated customers and partners.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import random

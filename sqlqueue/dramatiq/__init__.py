@@ -4,13 +4,11 @@ A broker for Dramatiq: it defines and calls its actors, and sqlqueue stores and 
 It needs the extra `dramatiq`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from dramatiq.broker import Broker
 from dramatiq.common import current_millis, dq_name, q_name
@@ -28,9 +26,7 @@ from sqlqueue.errors import NotConfigured
 from ._hooks import DramatiqHooks
 from ._library import DramatiqLibrary
 from ._messages import encode_fields
-
-if TYPE_CHECKING:
-    from ._embedding import Takeover
+lazy from ._embedding import Takeover
 
 __all__ = ["SqlQueueBroker"]
 

@@ -2,8 +2,6 @@
 A worker process of the command `dramatiq`: how to recognize it, and how to end it.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import signal

@@ -2,8 +2,6 @@
 What the command `dramatiq` does for an application, and `sqlqueue work` or our `Worker` does not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dramatiq.broker import Broker

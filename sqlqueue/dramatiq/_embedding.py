@@ -2,8 +2,6 @@
 Puts our worker into Dramatiq's `Worker`, which still calls the hooks for its boot and shutdown.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from queue import Empty
 from typing import Any, NoReturn, cast

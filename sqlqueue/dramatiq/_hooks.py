@@ -2,8 +2,6 @@
 Lets the CLI and the dashboard show and edit a Dramatiq task.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dramatiq.results import Results

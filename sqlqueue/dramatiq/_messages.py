@@ -2,8 +2,6 @@
 Converts between stored tasks and Dramatiq's messages.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from typing import Any

@@ -2,8 +2,6 @@
 Replaces the threads of Dramatiq's `Worker`.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -2,8 +2,6 @@
 The Python code of an Alembic revision.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sqlqueue import migrations

@@ -2,8 +2,6 @@
 Creates, upgrades and repairs the tables in a database, or renders the SQL that does.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from typing import Any

@@ -2,8 +2,6 @@
 The projects of Flask-Migrate and Flask-Alembic, whose settings are in the application.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -2,8 +2,6 @@
 Reads what the revisions of a project have done to the queue's tables.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Collection

@@ -2,8 +2,6 @@
 An Alembic project, however it is configured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import chdir, contextmanager
 from dataclasses import dataclass, field

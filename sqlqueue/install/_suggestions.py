@@ -2,8 +2,6 @@
 Looks for Alembic's files around a directory, so that an error can name the option that leads to them.
 """
 
-from __future__ import annotations
-
 import configparser
 import os
 from collections.abc import Iterator
@@ -43,7 +41,7 @@ def script_locations(ini: Path) -> dict[str, str]:
     parser = configparser.RawConfigParser()
     try:
         parser.read(ini)
-    except (configparser.Error, UnicodeError):
+    except configparser.Error, UnicodeError:
         return {}
     # The sections for logging inherit a location in [DEFAULT].
     sections = [name for name in parser.sections() if not name.startswith(("logger", "handler", "formatter", "post_"))]

@@ -2,8 +2,6 @@
 Which tables a script or a revision is written for.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from sqlqueue._database import schema_of

@@ -28,8 +28,6 @@ f"account:{context.arguments['account']}"`. All jobs that name a key share it, a
 name has its own. A job that has to wait loses no attempt.
 """
 
-from __future__ import annotations
-
 from sqlqueue._model.runs.context import CallNext, Middleware
 
 from .concurrency import WithoutOverlapping

@@ -2,8 +2,6 @@
 Asks the database for the permits of a rate limit, with few transactions.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

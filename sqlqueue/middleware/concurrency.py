@@ -2,8 +2,6 @@
 How many jobs may run at once: `WithoutOverlapping`, and the option `limit` of a job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
@@ -14,12 +12,12 @@ from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release
-from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_key
+from sqlqueue._model.jobs.options import MIN_DURATION, AnyKey, Key, check_key
 from sqlqueue._model.key_kinds import SUFFIX_LENGTH, KeyKind
 from sqlqueue._model.runs.context import JobContext
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 
-from .keys import AnyKey, SharedState, jittered, key_of, released_in_trouble
+from .keys import SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]
 

@@ -2,8 +2,6 @@
 Middleware for exceptions, and for jobs that need not run: `ThrottlesExceptions`, `FailOn`, `SkipIf`.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -2,19 +2,16 @@
 The common parts of built-in middleware: keys as users give them, and state in the table of keys.
 """
 
-from __future__ import annotations
-
 import random
 from abc import abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import TypeAlias
 
 from sqlqueue._database import DATABASE_ERRORS, kind_of
 from sqlqueue._features.unique.freeing import LOCKED_KEY_PAUSE, start
 from sqlqueue._model.deliveries.outcomes import Release
 from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.jobs.options import Key, check_key
+from sqlqueue._model.jobs.options import AnyKey, Key, check_key
 from sqlqueue._model.key_kinds import shared_key
 from sqlqueue._model.logs import log
 from sqlqueue._model.retry_or_fail import RETRY_DELAY
@@ -25,7 +22,6 @@ from sqlqueue._model.text.wording import type_name
 
 __all__ = [
     "MAX_COUNT",
-    "AnyKey",
     "SharedState",
     "Throttling",
     "free_key_at_start",
@@ -34,7 +30,6 @@ __all__ = [
     "released_in_trouble",
 ]
 
-AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int | Key]"
 MAX_COUNT = 1_000_000
 
 

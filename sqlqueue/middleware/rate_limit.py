@@ -2,8 +2,6 @@
 How often jobs may start: `RateLimited`.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Asks the catalog which columns and indexes exist.
 Reflection takes milliseconds, and a failed statement would end a caller's transaction.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -42,7 +40,7 @@ class Found(NamedTuple):
     is_partial: bool
 
 
-Catalog = dict[str, dict[tuple[str, str], Found]]
+type Catalog = dict[str, dict[tuple[str, str], Found]]
 
 
 def read_catalog(connection: sa.Connection, tables: Sequence[sa.Table]) -> Catalog:

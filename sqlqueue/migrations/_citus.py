@@ -13,8 +13,6 @@ data node.
 This is not a numbered step, as Citus may be installed at any time.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 Listeners that make `create_all` and `drop_all` do what migrations do besides creating tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

@@ -2,8 +2,6 @@
 Lets one process migrate at a time, as every replica of an application may try to at its start.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import logging

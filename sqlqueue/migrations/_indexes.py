@@ -2,8 +2,6 @@
 Changes PostgreSQL's indexes without blocking reads or writes. Each change can be repeated after an interruption.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping

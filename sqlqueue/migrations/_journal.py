@@ -2,8 +2,6 @@
 How the journal of order keys and limits is stored, and how to empty it for a database or a release that cannot read it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import blake2b
 from typing import Any

@@ -5,8 +5,6 @@ Such a build runs outside a transaction, so SET LOCAL does not reach it. A plain
 server, and would stay there for other clients. So a second connection watches the build, and cancels it.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 import threading

@@ -4,8 +4,6 @@ Alters tables that are in use.
 While an ALTER TABLE waits for an open transaction, every push queues behind it, so it must not wait long.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Sequence

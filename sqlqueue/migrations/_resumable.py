@@ -4,8 +4,6 @@ Alembic's operations for migrations that may be interrupted.
 MySQL and MariaDB commit each DDL statement, so a second run has to skip what the first one did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ that the statements before it have worked, and the script can be run again. `\\s
 error in every other client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

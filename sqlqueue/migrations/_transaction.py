@@ -2,8 +2,6 @@
 Finds the locks and settings of Alembic's transaction on PostgreSQL, which a concurrent build would end or wait for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -2,8 +2,6 @@
 From the tables of release 0.1, which recorded no version, to version 1 and back.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

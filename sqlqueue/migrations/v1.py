@@ -2,8 +2,6 @@
 Version 1: jobs, failed jobs, unique keys, workers, controls, ordered jobs, batches, schedules and history.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

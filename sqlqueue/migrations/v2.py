@@ -6,8 +6,6 @@ It only adds tables and nullable columns, so no row is rewritten and release 0.2
 frozen.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

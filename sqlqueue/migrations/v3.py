@@ -5,8 +5,6 @@ After an ANALYZE of the empty table all indexes look equally cheap, and the plan
 Now that index is partial. Its condition is true for every row, but only statements that name the queue imply it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

@@ -4,8 +4,6 @@ Version 4: the steps of jobs, and signals.
 It only adds tables, so release 0.4 keeps working. Released with 0.5, and frozen.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 A message as AMQP 0-9-1 frames. py-amqp's basic_publish is slower, and does not check the size of the headers.
 """
 
-from __future__ import annotations
-
 from struct import pack
 
 from ._destination import Message

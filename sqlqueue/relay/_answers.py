@@ -2,8 +2,6 @@
 What a broker's answers mean for each message.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -2,8 +2,6 @@
 Decides when a relay may send, so that a broker in trouble costs a worker few slots, few statements and few log lines.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

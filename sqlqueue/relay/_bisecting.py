@@ -2,12 +2,9 @@
 Finds the messages at fault when a broker refuses several as one.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeAlias
 
 from sqlqueue._model.deliveries.findings import Fault
 from sqlqueue._model.retry_or_fail import fault_of
@@ -16,7 +13,7 @@ from ._destination import Message, Receipts
 
 __all__ = ["Attempt", "send_bisecting"]
 
-Attempt: TypeAlias = Callable[[Sequence[Message]], Mapping[Message, str]]
+type Attempt = Callable[[Sequence[Message]], Mapping[Message, str]]
 """
 Sends messages once, and records the answers that concern a single one. Returns those that were refused together, with
 the reason. No message may overtake one of these. The others that have no answer were not tried.

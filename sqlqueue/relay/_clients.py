@@ -2,8 +2,6 @@
 What the built-in destinations share.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence

@@ -2,8 +2,6 @@
 The protocol between a relay and a broker.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

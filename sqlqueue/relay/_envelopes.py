@@ -2,8 +2,6 @@
 How a message is stored in a job's payload.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 from collections import deque

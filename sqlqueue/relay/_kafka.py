@@ -2,8 +2,6 @@
 Kafka through confluent-kafka, with an idempotent producer.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections import defaultdict

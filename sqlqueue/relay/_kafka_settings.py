@@ -2,8 +2,6 @@
 The settings of a relay's Kafka producer.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Mapping
 from typing import Any

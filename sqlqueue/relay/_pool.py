@@ -2,8 +2,6 @@
 The open connections of a relay.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 RabbitMQ through py-amqp: publish a whole chunk on one channel, then wait for its confirms.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import socket

@@ -2,13 +2,10 @@
 A relay: the chunked job whose items are messages.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from sqlqueue._model.deliveries.backoff import delay_after
 from sqlqueue._model.jobs.chunked import ChunkedJob, ItemOutcomes
@@ -17,14 +14,12 @@ from sqlqueue._model.jobs.messages import BoundMessage
 from sqlqueue._model.jobs.options import HandlerOptions, PushOptions, check_integer
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.context import JobContext, run_of
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 from sqlqueue.errors import ArgumentError, OptionError, RegistrationError
 
 from ._destination import Destination, Message
 from ._envelopes import TOMBSTONE, Envelope, payload_of
 from ._sender import Sender
-
-if TYPE_CHECKING:
-    from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 
 __all__ = ["Destination", "Relay", "add_relay"]
 

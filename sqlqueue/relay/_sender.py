@@ -2,8 +2,6 @@
 Sends a chunk of messages, and backs off while the broker is in trouble.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 

@@ -2,8 +2,6 @@
 Amazon SQS through boto3.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
@@ -49,7 +47,7 @@ TEMPORARY = {"AccessDenied", "AccessDeniedException", "RequestThrottled", "Throt
 KMS_PREFIXES = ("Kms", "KMS.")
 HINTS = {"HTTPClientError": "; check the credentials for a line break"}
 
-Entry = dict[str, Any]
+type Entry = dict[str, Any]
 
 
 class SQS:

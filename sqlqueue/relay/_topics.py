@@ -2,8 +2,6 @@
 What a destination has learnt about its topics.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterable

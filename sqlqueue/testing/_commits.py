@@ -2,8 +2,6 @@
 Callbacks for the end of a transaction of the code under test.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -20,7 +18,7 @@ from sqlqueue._database.patches.dialects import calling_after_commit
 
 __all__ = ["Commits"]
 
-Action = Callable[[], object]
+type Action = Callable[[], object]
 
 
 class _Pending(NamedTuple):

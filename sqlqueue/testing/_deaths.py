@@ -2,8 +2,6 @@
 `worker_dies`: lets the worker of a drain die, as a killed one would.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal, get_args

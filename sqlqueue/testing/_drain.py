@@ -2,27 +2,21 @@
 `queue.drain()`: run due jobs in the test's own thread.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import closing
 from datetime import timedelta
 from itertools import cycle
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sqlqueue._consumer.deliveries import Queues
 from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import check_integer
+from sqlqueue._model.session_types import AnyAsyncSession, AsyncEngine
 from sqlqueue._queue import Queue, parts_of
 
 from ._records import JobRun, Recorded
 from ._stepped_worker import DIED, MAX_DELIVERIES, SteppedWorker
 from ._transactions import Target, call_async, database_on, shards_on
-
-if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncEngine
-
-    from sqlqueue._model.session_types import AnyAsyncSession
 
 __all__ = ["Drained", "drain", "drain_async"]
 

@@ -2,8 +2,6 @@
 `queue.fake()`: record pushes instead of writing them.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator
@@ -44,7 +42,7 @@ SHOWN = (
     "shard",
 )
 
-Predicate = Callable[[Any], object]
+type Predicate = Callable[[Any], object]
 AnyJob = Job[..., Any] | Chain | Batch | str
 
 

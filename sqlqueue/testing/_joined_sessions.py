@@ -2,8 +2,6 @@
 Transactional handlers in a transaction that a test has begun and will end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

@@ -2,13 +2,11 @@
 Records for tests: a job that was pushed, and a job that has run.
 """
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, ClassVar, TypeVar, overload
+from typing import Any, ClassVar, overload
 
 from sqlqueue._model.arguments.serialization import read_value, without_reserved
 from sqlqueue._model.deliveries.outcomes import Status
@@ -20,8 +18,6 @@ from sqlqueue._model.text.wording import plain_number
 from sqlqueue.errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]
-
-T = TypeVar("T")
 
 
 class Arguments:
@@ -160,7 +156,7 @@ class JobRun:
         return f"{self.name}({self.arguments!r}), attempt {self.attempt}: {self.status}{note}"
 
 
-class Recorded(Sequence[T]):
+class Recorded[T](Sequence[T]):
     """
     A list of records that a test can read and not change.
     """

@@ -2,8 +2,6 @@
 A real worker's components, driven synchronously in the test's thread.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import sys

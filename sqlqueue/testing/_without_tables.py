@@ -2,8 +2,6 @@
 `queue.inline()` where the queue has no tables: jobs wait in memory for the commit of their push.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Sequence

@@ -8,17 +8,15 @@ Say in `conftest.py` which queue they are for:
         return shop.queue
 """
 
-from __future__ import annotations
+from __future__ import annotations  # pytest reads the fixtures' signatures, which would resolve the lazy imports
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from sqlqueue._queue import Queue
+lazy from sqlqueue._queue import Queue
 
-    from . import Clock, InlineRuns, Pushes
+lazy from . import Clock, InlineRuns, Pushes
 
 __all__ = ["pushed", "ran_inline", "sqlqueue_clock", "sqlqueue_queue"]
 
@@ -54,6 +52,4 @@ def sqlqueue_clock(sqlqueue_queue: Queue) -> Clock:
 
     In a test that is rolled back, use `Clock(queue, connection)` instead.
     """
-    from . import Clock
-
     return Clock(sqlqueue_queue)

@@ -2,8 +2,6 @@
 Who may use the dashboard, and which forms it accepts.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,7 +17,7 @@ from sqlqueue._model.text.wording import type_name
 
 __all__ = ["TOKEN", "Authorize", "csrf_refusal", "identify", "require_token"]
 
-Authorize = Callable[[Request], Any]
+type Authorize = Callable[[Request], Any]
 TOKEN = "sqlqueue_token"
 UNNAMED = "an authorized user"
 

@@ -5,8 +5,6 @@ The browser sends each request, with the position so far. Nothing runs in the ba
 drop the rest unnoticed: the page says how far it got, and can continue on any server.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -14,7 +12,7 @@ from dataclasses import asdict, dataclass, fields
 from datetime import datetime
 from functools import partial
 from itertools import islice
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -47,7 +45,7 @@ HANDLERS_GO_ON = (
     "context.lost"
 )
 
-Apply: TypeAlias = Callable[[Sequence[int]], int]
+type Apply = Callable[[Sequence[int]], int]
 """Changes the jobs with these ids, and returns how many it has changed."""
 
 

@@ -2,10 +2,7 @@
 The actions behind the pages' buttons. Each returns a message for the user and for the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import TypeAlias
 
 from .bulk import HANDLERS_GO_ON
 from .format import with_notes
@@ -17,7 +14,7 @@ from .waits import run_job, send_value
 
 __all__ = ["CHANGES", "Change"]
 
-Change: TypeAlias = Callable[[View], Rendering | str]
+type Change = Callable[[View], Rendering | str]
 """Instead of a message, it may return a page. It raises `Unchanged` if there is nothing to do."""
 
 

@@ -4,8 +4,6 @@ The geometry of the chart of ended runs.
 Positions are percentages, so that bars stretch with the page and labels do not.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 from dataclasses import dataclass

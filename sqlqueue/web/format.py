@@ -2,8 +2,6 @@
 Formats values for the dashboard.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -2,8 +2,6 @@
 The overview, the smaller pages, and the routes of all pages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from functools import partial

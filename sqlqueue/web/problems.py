@@ -2,8 +2,6 @@
 Why a request gets no regular answer, and how the dashboard says so.
 """
 
-from __future__ import annotations
-
 from sqlalchemy.exc import SQLAlchemyError
 
 from sqlqueue._database.advice import unusable

@@ -2,8 +2,6 @@
 The form that retries one failed job with other arguments, or from one of its steps.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

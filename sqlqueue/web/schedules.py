@@ -2,8 +2,6 @@
 The page of schedules, and its forms.
 """
 
-from __future__ import annotations
-
 from sqlqueue._schedules.schedules import run_and_describe
 
 from .problems import Unchanged

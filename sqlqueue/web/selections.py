@@ -4,8 +4,6 @@ The ids of the jobs that a person has confirmed, as one field of a form.
 A filter could not stand in for them: jobs start and stop matching it while the person reads the question.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from collections.abc import Sequence

@@ -2,8 +2,6 @@
 The pages that cover all shards. A shard that is slow or unreachable is named, and the others are shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -2,11 +2,9 @@
 What a page is given: the request's parameters, and queries with a time limit and a short cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sized
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -25,10 +23,9 @@ from .problems import PastLastPage
 
 __all__ = ["FILTER_FIELDS", "PAGE_SIZE", "POSITION_FIELDS", "Page", "Rendering", "View", "parse_integer", "typed_text"]
 
-T = TypeVar("T")
-Rendering: TypeAlias = tuple[str, dict[str, Any]]
+type Rendering = tuple[str, dict[str, Any]]
 """A template and its values."""
-Page: TypeAlias = Callable[["View"], Rendering]
+type Page = Callable[[View], Rendering]
 
 PAGE_SIZE = 50
 TIME_LIMIT = 5.0
@@ -82,7 +79,7 @@ class View:
         """
         return self.parts.admin.reports.search(self.time_limit, visible_only=True)
 
-    def read(self, operation: Callable[[sa.Connection, Tables], T]) -> T:
+    def read[T](self, operation: Callable[[sa.Connection, Tables], T]) -> T:
         """
         Run a query within the time limit.
 
@@ -92,7 +89,7 @@ class View:
         database = self.parts.database
         return reporting(database.read, self.time_limit)(lambda connection: operation(connection, database.tables))
 
-    def attempt(self, what: str, compute: Callable[[], T], *, cached: bool = False) -> T | None:
+    def attempt[T](self, what: str, compute: Callable[[], T], *, cached: bool = False) -> T | None:
         """
         Call `compute`. If it times out, return None, and the page says that `what` is left out.
         """
@@ -104,7 +101,7 @@ class View:
             self.left_out.append(what)
         return value
 
-    def read_cached(self, what: str, operation: Callable[[sa.Connection, Tables], T]) -> T | None:
+    def read_cached[T](self, what: str, operation: Callable[[sa.Connection, Tables], T]) -> T | None:
         """
         Run a query through the cache. None if it times out.
         """

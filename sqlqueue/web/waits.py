@@ -2,8 +2,6 @@
 The buttons that end the wait of a job. Each returns a message for the user and for the log.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import sqlalchemy as sa

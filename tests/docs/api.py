@@ -256,7 +256,7 @@ def definition_of(expression):
     """None for a name from outside of sqlqueue."""
     try:
         return target(package().modules_collection[expression.canonical_path])
-    except (KeyError, griffe.AliasResolutionError):
+    except KeyError, griffe.AliasResolutionError:
         return None
 
 

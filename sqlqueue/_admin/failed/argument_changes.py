@@ -4,8 +4,6 @@ Changes some arguments in the payload of a failed job. The others stay as they a
 No error quotes the value of an argument that may be sensitive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any

@@ -2,8 +2,6 @@
 The retry of one failed job with changes: other arguments, or from one of its steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -2,14 +2,12 @@
 Reading the failed table.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -35,8 +33,8 @@ __all__ = [
     "with_messages",
 ]
 
-Conditions: TypeAlias = Sequence[sa.ColumnElement[bool]]
-Messages: TypeAlias = dict[tuple[str, str, str | None], Counter[str]]
+type Conditions = Sequence[sa.ColumnElement[bool]]
+type Messages = dict[tuple[str, str, str | None], Counter[str]]
 """The counts of messages, by name, reason and error class."""
 
 MESSAGES_PER_GROUP = 3

@@ -2,8 +2,6 @@
 From the text that a person has typed to the value of one argument.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

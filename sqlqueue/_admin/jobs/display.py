@@ -2,8 +2,6 @@
 Wording that the command line and the dashboard share.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -2,8 +2,6 @@
 A failed job's error as one line: how it is shown, and the SQL that groups and finds jobs by it.
 """
 
-from __future__ import annotations
-
 import re
 
 import sqlalchemy as sa

@@ -2,8 +2,6 @@
 Counts and descriptions of queued jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

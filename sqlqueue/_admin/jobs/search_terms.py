@@ -4,8 +4,6 @@ Searching by argument, name, id or key.
 LIKE finds candidates and Python confirms them: JSON functions would parse every row, and fail on a damaged one.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

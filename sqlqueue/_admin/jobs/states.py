@@ -2,8 +2,6 @@
 The names of the job states, and the SQL condition for each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 

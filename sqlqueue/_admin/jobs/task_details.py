@@ -2,8 +2,6 @@
 What reports say about a Celery task or a Dramatiq actor: its id in the library, and where its result is.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -2,8 +2,6 @@
 Why a queued job is not running: in full for one job, and in a few words for lists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -2,8 +2,6 @@
 Finds stored arguments whose encryption key is gone. Their jobs wait without limit, and each try sets a new due time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -4,13 +4,10 @@ Checks whether two engines point to the same tables.
 URLs cannot tell, so a marker row is written through one and read through the other.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 
 import sqlalchemy as sa
 
@@ -24,7 +21,6 @@ from sqlqueue.errors import OptionError
 
 __all__ = ["check_shard_is_distinct", "marked"]
 
-T = TypeVar("T")
 MARK_KEPT = 60 * 1_000_000  # microseconds after which workers delete a mark that was left behind
 
 
@@ -99,7 +95,7 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
     return {name: set().union(*(group for group in seen.values() if name in group)) - {name} for name in seen}
 
 
-def _once(shard: QueueDatabase, operation: Callable[[sa.Connection], T]) -> T:
+def _once[T](shard: QueueDatabase, operation: Callable[[sa.Connection], T]) -> T:
     """
     Run an operation on a temporary engine. In the shard's own pool, only a worker would close the connection.
     """

@@ -2,8 +2,6 @@
 Tells whether a worker's process has ended, if it ran on this Linux host and in this container.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

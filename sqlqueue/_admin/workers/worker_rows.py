@@ -2,14 +2,12 @@
 The table of workers: one row for each that is running.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum, auto
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -38,8 +36,6 @@ __all__ = [
     "was_running_jobs",
     "write_heartbeat",
 ]
-
-T = TypeVar("T")
 
 
 class Idle(Enum):
@@ -255,7 +251,7 @@ def _read_queues(stored: str) -> tuple[str, ...]:
     return tuple(name for name in stored.split(",") if name)
 
 
-def _read_running(stored: str | None, kind: type[T]) -> dict[int, T]:
+def _read_running[T](stored: str | None, kind: type[T]) -> dict[int, T]:
     """
     The names or the durations of a worker's jobs, by id.
     """

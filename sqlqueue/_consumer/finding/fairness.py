@@ -6,8 +6,6 @@ remembered keys only decide the order: the plain order fills the rest of a claim
 slot is free.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Callable, Container, Sequence
@@ -43,7 +41,7 @@ MAX_ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
 UNKNOWN_SECONDS = 10.0  # a key's jobs count as slow until one has ended
 
-Position = tuple[datetime, int]
+type Position = tuple[datetime, int]
 """The due time and id at which the read of a fair key's jobs starts."""
 START: Position = (EARLIEST, 0)
 

@@ -5,8 +5,6 @@ Dead rows stay in the index while any transaction may see them, and a complete s
 few complete searches, and in between *probes*: it reads only the recent part of the known lanes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from functools import partial

@@ -2,8 +2,6 @@
 The lanes that one query has found, and how far claims have read in each.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@ Reads only the recent part of known lanes, where a complete search would pass ov
 keeps.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime

@@ -2,8 +2,6 @@
 Decides which fair key or weighted queue gets the next jobs. It uses no clock and no database.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

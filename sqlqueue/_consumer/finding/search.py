@@ -2,8 +2,6 @@
 The filters of one claim: which lane comes next, how many rows it gives, and which.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence

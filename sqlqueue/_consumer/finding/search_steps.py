@@ -2,11 +2,8 @@
 The filters that a claim leases by, each with its result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar
 
 from sqlqueue._consumer.lanes import Lane
 from sqlqueue._driver.claim import ClaimedRow
@@ -31,5 +28,4 @@ class SearchStep:
     """The rows were put back, so that the fair keys are served round-robin."""
 
 
-T = TypeVar("T")
-SearchSteps: TypeAlias = Generator[SearchStep, None, T]
+type SearchSteps[T] = Generator[SearchStep, None, T]

@@ -2,8 +2,6 @@
 Whether two engines lead to the same database, judged without connecting.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from pathlib import Path
 

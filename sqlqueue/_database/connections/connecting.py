@@ -2,8 +2,6 @@
 How the queue's own engines connect: to the same server as the application, as securely, and within a time limit.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Callable, Sequence
@@ -58,7 +56,7 @@ class _TimeLimitedPool(sa.Pool):
         try:
             with self.limiting_connects():
                 connection = super().connect()
-        except (SQLAlchemyError, SqlQueueError, self.driver.Error):
+        except SQLAlchemyError, SqlQueueError, self.driver.Error:
             raise
         except Exception as error:  # from a listener or a creator of the application
             if not self.has_connected:

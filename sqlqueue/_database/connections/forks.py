@@ -6,8 +6,6 @@ locks: it takes none itself, and loses what it commits. So idle connections are 
 inherits an open one raises an error.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

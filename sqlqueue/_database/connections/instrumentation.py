@@ -2,8 +2,6 @@
 Hides a worker's own statements from OpenTelemetry's instrumentations, which would make a trace of each.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext

@@ -2,8 +2,6 @@
 Releases the locks of a connection that is thrown away in the middle of a transaction.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 

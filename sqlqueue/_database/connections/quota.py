@@ -5,8 +5,6 @@ A pool opens a connection whenever all are in use, which is most often the case 
 worst moment for each of many workers to open more.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -2,12 +2,9 @@
 Transactions for reports, which may read whole tables and can be given a time limit.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -19,8 +16,6 @@ from .silent_network import REPORT_DEADLINE, own_wait
 from .transactions import Run
 
 __all__ = ["OutOfTime", "reporting"]
-
-T = TypeVar("T")
 
 
 class OutOfTime(Exception):
@@ -37,7 +32,7 @@ def reporting(read: Run, seconds: float | None = None) -> Run:
     """
     deadline = math.inf if seconds is None else time.monotonic() + seconds
 
-    def limited(connection: sa.Connection, operation: Callable[[sa.Connection], T]) -> T:
+    def limited[T](connection: sa.Connection, operation: Callable[[sa.Connection], T]) -> T:
         left = deadline - time.monotonic()
         if left <= 0:
             raise OutOfTime
@@ -53,7 +48,7 @@ def reporting(read: Run, seconds: float | None = None) -> Run:
                 raise OutOfTime from None
             raise
 
-    def run(operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
+    def run[T](operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
         # `autocommit` is ignored, because the limit belongs to a transaction.
         return read(lambda connection: limited(connection, operation))
 

@@ -2,15 +2,13 @@
 The queue's own connections, and short transactions on them.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
@@ -30,7 +28,6 @@ from .watching import watch_own
 
 __all__ = ["TRIES", "Run", "Transactions"]
 
-T = TypeVar("T")
 
 TRIES = 5
 RETRY_PAUSE = 0.02
@@ -83,7 +80,7 @@ class Transactions:
         if isinstance(pool, ShrinkingPool):
             pool.free_connections()
 
-    def read(self, operation: Callable[[sa.Connection], T], *, autocommit: bool = False) -> T:
+    def read[T](self, operation: Callable[[sa.Connection], T], *, autocommit: bool = False) -> T:
         """
         Run a function in a transaction that only reads.
 
@@ -92,7 +89,7 @@ class Transactions:
         """
         return self.write(operation, reads=True, autocommit=autocommit)
 
-    def write(
+    def write[T](
         self,
         operation: Callable[[sa.Connection], T],
         *,
@@ -198,4 +195,4 @@ class Run(Protocol):
     Runs a function in a transaction.
     """
 
-    def __call__(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T: ...
+    def __call__[T](self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T: ...

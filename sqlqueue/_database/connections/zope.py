@@ -4,8 +4,6 @@ Sessions that are registered with zope.sqlalchemy, as in Pyramid.
 A transaction manager commits them, if it knows that they have written.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 from weakref import WeakKeyDictionary, ref

@@ -4,8 +4,6 @@ Row-level security and grants on PostgreSQL that do not fit the queue's tables.
 Each function yields problems with their fixes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import sqlalchemy as sa

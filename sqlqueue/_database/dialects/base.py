@@ -4,8 +4,6 @@ The interface to a database, and its default implementation.
 Each database has a class of its own for the rest.
 """
 
-from __future__ import annotations
-
 import inspect
 import socket
 from abc import ABC, abstractmethod
@@ -13,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, ClassVar, NamedTuple, Protocol
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
@@ -51,13 +49,12 @@ __all__ = [
     "text",
 ]
 
-Connect: TypeAlias = Callable[..., Any]
+type Connect = Callable[..., Any]
 """A driver's `connect`."""
 
-FairShare: TypeAlias = tuple[str, datetime, int]
+type FairShare = tuple[str, datetime, int]
 """A fair key, the due time from which on to read its jobs, and how many."""
 
-T = TypeVar("T")
 
 AUTOCOMMIT = "sqlqueue_autocommit"
 """The execution option of `use_autocommit`."""
@@ -80,7 +77,7 @@ def text(statement: str, *columns: str) -> Any:
     return parsed.columns(*(sa.column(name) for name in columns)) if columns else parsed
 
 
-def in_groups(items: Sequence[T], size: int = MAX_IDS_PER_STATEMENT) -> Iterator[Sequence[T]]:
+def in_groups[T](items: Sequence[T], size: int = MAX_IDS_PER_STATEMENT) -> Iterator[Sequence[T]]:
     """
     Split items into groups that are small enough for one statement.
     """

@@ -2,8 +2,6 @@
 Layouts of a Citus cluster in which the queue cannot keep its guarantees. Each function returns a problem with its fix.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Tables

@@ -5,8 +5,6 @@ Such connections stay open and answer pings, so a pool would keep them for ever.
 primary. This module also notes which transactions a failover or a lost connection has ended.
 """
 
-from __future__ import annotations
-
 from weakref import WeakSet
 
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction

@@ -2,8 +2,6 @@
 Indexes that a backlog has left large. PostgreSQL's vacuum never shrinks one, whereas InnoDB and SQLite free its pages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import sqlalchemy as sa

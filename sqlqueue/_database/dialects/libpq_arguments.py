@@ -2,8 +2,6 @@
 Translates the connection arguments of other PostgreSQL drivers for libpq, which psycopg uses.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

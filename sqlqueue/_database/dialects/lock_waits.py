@@ -2,8 +2,6 @@
 Asks the server whether statements wait for the locks of certain sessions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from typing import NamedTuple
 

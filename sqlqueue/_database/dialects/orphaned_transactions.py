@@ -7,8 +7,6 @@ The process marks its transaction on the server. Only a session that still has t
 known by its number: a pooler may have given that to another client.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import sqlalchemy as sa

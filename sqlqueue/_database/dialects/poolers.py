@@ -7,8 +7,6 @@ it routes a read: first it looks up each unknown table name in `pg_class`, on th
 transaction.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import closing
 from typing import Any

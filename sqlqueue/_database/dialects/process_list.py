@@ -5,8 +5,6 @@ The list has the text of each running statement. While one of those contains an 
 every query of `information_schema.processlist`, and a driver cannot decode `SHOW PROCESSLIST`. So it is read as bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -2,8 +2,6 @@
 Translates the connection arguments of other MySQL drivers for PyMySQL.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ A session is marked once, with a named lock that lasts as long as the session. O
 wanted one is ever ended. Behind a pooler nothing is marked: it may give a statement to another session.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import closing

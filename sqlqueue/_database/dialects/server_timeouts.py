@@ -5,8 +5,6 @@ Only some drivers pass PostgreSQL's error code on, and MariaDB sends none. So th
 connection its times are compared with the server's limits.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from contextlib import suppress

@@ -8,8 +8,6 @@ until the key is taken or known to be a duplicate. It is not held until the comm
 It only prevents deadlocks. The row's lock keeps the key unique, so a push may always go on without the mutex.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any

@@ -2,8 +2,6 @@
 Maps URLs and dialects to their `Database`, and rewrites URLs for the queue's own drivers.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from importlib.util import find_spec

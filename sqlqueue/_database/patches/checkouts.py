@@ -2,17 +2,15 @@
 Patches to the classes through which every engine of the process checks out its connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import sqlalchemy as sa
 
 __all__ = ["wrap_async_pools", "wrap_checkouts"]
 
-Decorator: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
+type Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
 @cache

@@ -5,8 +5,6 @@ The pool, not a worker's slot, keeps the connection, so any caller can get it as
 its own `Connection` and `_Handle`, closed when it ends. A worker's autocommit statements reuse a whole `Connection`.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from contextlib import suppress

@@ -5,22 +5,20 @@ Patches to SQLAlchemy's lists of event listeners.
 put a listener before those that are registered for all engines. So these functions replace the lists.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import chain
-from typing import Any, TypeAlias
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
 __all__ = ["listen_first", "listen_once", "protect_errors"]
 
-Listener: TypeAlias = Callable[..., object]
+type Listener = Callable[..., object]
 
 _listening = threading.Lock()
 _added: WeakKeyDictionary[sa.Dialect, set[tuple[str, object]]] = WeakKeyDictionary()

@@ -2,8 +2,6 @@
 Patches to the application's Sessions and Connections.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager

@@ -2,8 +2,6 @@
 Adapts plain middleware to async handlers, and async middleware to plain ones. Each adapter costs a thread switch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from concurrent.futures import Future

@@ -2,14 +2,11 @@
 Blocking calls for coroutines, outside of their event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
 import queue as stdlib_queue
 from collections.abc import Callable
-from typing import TypeVar
 
 from sqlqueue._model.threads import start_thread
 
@@ -17,7 +14,6 @@ from .cancellation import anyio_shield
 
 __all__ = ["BlockingCalls"]
 
-T = TypeVar("T")
 
 MAX_THREADS = 4
 
@@ -37,7 +33,7 @@ class BlockingCalls:
         self._is_closed = False
         self._calls: stdlib_queue.SimpleQueue[Callable[[], None] | None] = stdlib_queue.SimpleQueue()
 
-    async def run(self, call: Callable[[], T], *, on_cancel: Callable[[], object] = lambda: None) -> T:
+    async def run[T](self, call: Callable[[], T], *, on_cancel: Callable[[], object] = lambda: None) -> T:
         """
         Await a blocking call in another thread, with a copy of the context variables.
 

@@ -2,8 +2,6 @@
 Lets an asyncio task that anyio has cancelled wait for work that must not be left half done.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import AbstractContextManager, nullcontext
 

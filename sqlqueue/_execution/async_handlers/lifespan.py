@@ -2,13 +2,10 @@
 The lifespan of a queue: a context manager that is open while async handlers run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from typing import TypeAlias
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.retry_or_fail import SETUP_RETRY_DELAY
@@ -17,7 +14,7 @@ __all__ = ["Lifespan", "LifespanFactory"]
 
 OPEN_TIMEOUT = 60.0
 
-LifespanFactory: TypeAlias = Callable[[], contextlib.AbstractAsyncContextManager[object]]
+type LifespanFactory = Callable[[], contextlib.AbstractAsyncContextManager[object]]
 
 
 class Lifespan:

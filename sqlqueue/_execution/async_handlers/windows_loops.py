@@ -2,8 +2,6 @@
 The kind of event loop on Windows. Async psycopg refuses the default one, and the selector loop has no subprocesses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

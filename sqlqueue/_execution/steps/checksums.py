@@ -4,8 +4,6 @@ Checksums of what a step or a join is given, by which a replay notices that it i
 Each has only 16 bits, and a sensitive job stores none of any arguments. They are stored, so they must not change.
 """
 
-from __future__ import annotations
-
 import inspect
 import io
 import json

@@ -2,17 +2,12 @@
 Limits an async handler's steps to one database connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["ConnectionLock"]
-
-T = TypeVar("T")
 
 
 class ConnectionLock:
@@ -24,11 +19,11 @@ class ConnectionLock:
         self.lock = asyncio.Lock()
         self._run = run
 
-    async def in_thread(self, call: Callable[[], T]) -> T:
+    async def in_thread[T](self, call: Callable[[], T]) -> T:
         async with self.lock:
             return await self._run.in_thread(call)
 
-    async def record(self, call: Callable[[], T]) -> T:
+    async def record[T](self, call: Callable[[], T]) -> T:
         """
         Store how a step has ended, in a thread and under the lock. A cancellation is raised only afterwards.
         """

@@ -2,8 +2,6 @@
 Warns when a run differs from the job's stored steps. A deploy can cause that on purpose, so it is no error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from itertools import islice

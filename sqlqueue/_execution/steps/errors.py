@@ -4,8 +4,6 @@ The errors that a run's steps and waits have raised to its handler.
 An error is stored only if the handler goes on to new work, which may compensate for it. Any other error is retried.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from contextlib import suppress

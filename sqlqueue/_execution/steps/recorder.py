@@ -2,8 +2,6 @@
 Lets the steps that finish at the same time in one process share a statement, a commit and a connection.
 """
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ A step that has failed gets a row of the kind `backoff`, with its last error and
 is waiting until the next try is due, done from then on, and failed after the last try.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

@@ -2,19 +2,16 @@
 Runs each concurrent step in its own asyncio task, so that cancelling its caller does not cut it off.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlqueue._execution.async_handlers.cancellation import anyio_shield
 from sqlqueue._model.runs.handler_run import HandlerRun
 
 __all__ = ["StepTasks"]
 
-T = TypeVar("T")
 
 CHECK_INTERVAL = 0.25
 """Seconds between the checks whether a run has timed out or lost its job, while a cancelled step may finish."""
@@ -29,7 +26,7 @@ class StepTasks:
         self._run = run
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         flight = asyncio.create_task(work)
         self._tasks.add(flight)
         flight.add_done_callback(self._ended)

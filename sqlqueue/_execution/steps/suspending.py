@@ -2,8 +2,6 @@
 Suspends a job whose waits have not ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import NoReturn

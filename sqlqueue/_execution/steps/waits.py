@@ -2,8 +2,6 @@
 The waits of a handler: for a time, a signal, a value in a mailbox, or children.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial

@@ -3,12 +3,10 @@ Timeouts after gevent's `patch_all()`, when the worker's threads are greenlets, 
 exception.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from sqlqueue.errors import JobTimeout
 
@@ -16,8 +14,6 @@ from .timeouts import BUSY_PAUSE, Watch, format_stack, frames_from
 
 __all__ = ["GEVENT_LIMITS", "GreenletWatch", "threads_are_greenlets"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
 GEVENT_LIMITS = (
     "gevent has patched threading: while a handler computes or blocks in a C library, "
     "timeouts do not fire, leases are not renewed and no other job runs",
@@ -34,7 +30,7 @@ class GreenletWatch(Watch):
     Raises JobTimeout in the greenlet of a handler, once, where it waits.
     """
 
-    def run(self, call: Callable[[], T]) -> T:
+    def run[T](self, call: Callable[[], T]) -> T:
         self._gevent: Any = sys.modules["gevent"]
         self._greenlet = self._gevent.getcurrent()
         self._loop = self._gevent.get_hub().loop
@@ -50,7 +46,7 @@ class GreenletWatch(Watch):
             self._may_raise = False
             self.stop()
 
-    def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
+    def shielded[**P, T](self, call: Callable[P, T]) -> Callable[P, T]:
         """
         Wrap a call so that the timeout cannot interrupt it, for sqlqueue's own work in the handler's greenlet.
         """

@@ -2,8 +2,6 @@
 Keeps the function of a step from committing. Its writes would be repeated if the step's record did not follow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, NoReturn

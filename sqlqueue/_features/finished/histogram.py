@@ -2,8 +2,6 @@
 Durations in logarithmic buckets. Unlike percentiles, they can be added up across workers and periods.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter

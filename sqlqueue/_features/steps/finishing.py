@@ -4,8 +4,6 @@ Stores finished steps and updates their jobs with one statement, on databases wh
 Nothing is written for a stale delivery, or for the first step of a job that already has other headers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from functools import lru_cache

@@ -8,8 +8,6 @@ is lost. Its state is `waiting` while the job has seen all values, and otherwise
 Each value is a sent signal under the head's key and its number, with the head's `job_id`. Receiving deletes it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

@@ -9,11 +9,9 @@ The sender and the job that waits both lock that row, so exactly one of signal a
 The sender's transaction may stay open for long. So it may wait for a worker, but no worker waits for it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Sequence
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -57,7 +55,7 @@ __all__ = [
     "take_signal",
 ]
 
-Answer: TypeAlias = Literal["accepted", "duplicate", "late"]
+type Answer = Literal["accepted", "duplicate", "late"]
 WAITING = "waiting"
 SENT = "sent"
 TAKEN = "taken"

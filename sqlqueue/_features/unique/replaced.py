@@ -4,8 +4,6 @@ Finds the jobs that a push would have replaced in place, had they not been lease
 A job that has passed its key to its own successor is not replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple
 

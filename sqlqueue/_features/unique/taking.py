@@ -5,8 +5,6 @@ Each key is a row of its own, with the id of its job. A push changes it in the c
 worker's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

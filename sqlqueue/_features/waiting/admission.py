@@ -2,8 +2,6 @@
 Decides which claimed jobs may run, parks the others, and brings back those for which there is room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence, Set
 from contextlib import nullcontext
 from dataclasses import replace

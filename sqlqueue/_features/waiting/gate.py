@@ -2,12 +2,10 @@
 The protocol of everything that parks a job.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence, Set
-from typing import Any, ClassVar, NamedTuple, TypeAlias
+from typing import Any, ClassVar, NamedTuple
 
 import sqlalchemy as sa
 
@@ -20,10 +18,10 @@ __all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "LockRows", "RivalQueries"
 
 TURN = "turn"
 LIMIT = "limit"
-Key: TypeAlias = tuple[str, Any]
+type Key = tuple[str, Any]
 """The kind of a gate, and one of its keys."""
-RivalQueries: TypeAlias = tuple[list[str], dict[str, Any]]
-LockRows: TypeAlias = tuple[sa.Table, list[dict[str, Any]]]
+type RivalQueries = tuple[list[str], dict[str, Any]]
+type LockRows = tuple[sa.Table, list[dict[str, Any]]]
 
 
 def keys_of(delivery: Delivery) -> list[Key]:

@@ -2,8 +2,6 @@
 The kinds of gates, and the lock-free queries across all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 import sqlalchemy as sa

@@ -4,15 +4,13 @@ Order keys, limits and batches whose rows another transaction holds for long, su
 Claims and settlements leave such a key alone, so that only its own jobs wait. The repair wakes them once it is free.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -28,7 +26,6 @@ from .gates import GATES
 
 __all__ = ["BATCH", "RECHECK_SECONDS", "LockedKeys"]
 
-T = TypeVar("T")
 
 BATCH = "batch"  # the kind of a batch's id, beside those of the gates
 RECHECK_SECONDS = 2.0
@@ -65,7 +62,7 @@ class LockedKeys:
         self._recheck_at = -math.inf
         self._wary_until = -math.inf
 
-    def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
+    def write[T](self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
         Run a transaction that locks gate keys or batches with `self.locking`.
 

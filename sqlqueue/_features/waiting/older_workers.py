@@ -2,8 +2,6 @@
 Finds workers of earlier releases, which misread some forms of turns and slots.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from sqlqueue._database.schema import Query, Tables, built_once

@@ -6,8 +6,6 @@ The push cannot park it, because a worker of release 0.5 would not wake it. It n
 claim parks it. When the old job ends, it wakes the new owner of its unique key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence, Set
 
 import sqlalchemy as sa

@@ -6,8 +6,6 @@ only workers of releases 0.3 to 0.5 are left, their repair wakes these jobs, alt
 wait for.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Any

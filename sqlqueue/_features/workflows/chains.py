@@ -2,8 +2,6 @@
 The rest of a chain, which is stored in the row of its current link.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

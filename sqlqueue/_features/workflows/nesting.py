@@ -2,8 +2,6 @@
 Batches within batches. An inner batch is written after its parent, so it has the higher id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from enum import IntEnum

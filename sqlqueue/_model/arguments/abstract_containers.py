@@ -2,14 +2,12 @@
 Converts other containers to lists and dicts where the annotation allows it, such as a tuple for `Sequence[int]`.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from collections import UserString
 from collections.abc import Callable, Sequence, Set, ValuesView
 from functools import partial
-from typing import Any, TypeAlias, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from .annotation_fit import members_of
 from .annotations import is_event_class, is_row, is_typed_dict
@@ -21,7 +19,7 @@ __all__ = ["with_plain_containers"]
 
 TEXTS = (str, bytes, bytearray, memoryview, UserString)
 
-Convert: TypeAlias = Callable[[Any, Any], Any]
+type Convert = Callable[[Any, Any], Any]
 """Takes a part of a value, and the annotation of that part."""
 
 
@@ -68,7 +66,7 @@ def _convert_items(value: Any, kind: type, parts: tuple[Any, ...], convert: Conv
         return [convert(item, parts[0]) for item in items]
     if kind is tuple:
         annotations = parts[:1] * len(value) if parts[-1] is Ellipsis else parts
-        return tuple(map(convert, value, annotations)) if len(annotations) == len(value) else value
+        return tuple(map(convert, value, annotations, strict=True)) if len(annotations) == len(value) else value
     return value
 
 

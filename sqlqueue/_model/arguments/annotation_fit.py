@@ -2,8 +2,6 @@
 Whether what was stored for one annotation can be read with another.
 """
 
-from __future__ import annotations
-
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, Union, get_args, get_origin
 

@@ -2,8 +2,6 @@
 The keys of `unique=True`, which are made of a job's arguments. They are stored, so their form must not change.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

@@ -2,8 +2,6 @@
 Chooses the codec for an annotation.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import sys
@@ -13,7 +11,7 @@ from collections import abc
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
-from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeAlias, TypeVar, Union
+from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeVar, Union
 
 from .annotations import UnsupportedAnnotation, alias_value, is_alias, is_typed_dict, parts_of
 from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
@@ -26,7 +24,7 @@ __all__ = ["LISTS", "MAPPINGS", "codec_for", "is_untyped"]
 LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
 MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
 
-CodecOf: TypeAlias = Callable[[Any], Codec]
+type CodecOf = Callable[[Any], Codec]
 
 
 def is_untyped(annotation: Any) -> bool:

@@ -8,8 +8,6 @@ The placeholder is `HIDDEN`, or `PRECAUTION` if the producer could not tell whet
 replace it whatever it is, so releases that know only the first can read both.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import re
@@ -128,14 +126,14 @@ class Keyring:
             return payload
         try:
             plain = self.decrypt(payload)
-        except (MissingKey, TamperedValue):
+        except MissingKey, TamperedValue:
             plain = dict.fromkeys(unknown, HIDDEN)
         return {**payload, **{name: plain[name] for name in unknown}}
 
     def can_decrypt(self, payload: Mapping[str, Any]) -> bool:
         try:
             self.decrypt(payload)
-        except (MissingKey, TamperedValue):
+        except MissingKey, TamperedValue:
             return False
         return True
 

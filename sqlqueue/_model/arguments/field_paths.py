@@ -2,8 +2,6 @@
 Names the offending field of a pydantic model in errors. Values and dict keys may be secret, so they are left out.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from contextlib import suppress

@@ -6,8 +6,6 @@ The arguments are stored by name, as for any job, but in the library's JSON. The
 sqlqueue has to know without the library and without an encryption key is the "task" entry under the reserved key.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -106,7 +104,7 @@ def read_task(payload: Mapping[str, Any]) -> StoredTask:
         args = [arguments.pop(name) for name in entry["positional"]]
         args += arguments.pop(REST, ())
         return StoredTask(args, arguments, message, entry)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise ArgumentError("the task's message is damaged") from None
 
 

@@ -4,8 +4,6 @@ Reads a value that a person has typed: JSON, or plain words, which are a string.
 Text that is nearly JSON is refused. As a string, `False` would be true, and a signal cannot be taken back.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re
@@ -65,7 +63,7 @@ def syntax_error(text: str) -> str:
         json.loads(text)
     except json.JSONDecodeError as error:
         return f": {error.msg.removesuffix(' at')} at line {error.lineno}, column {error.colno}"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     return ""
 

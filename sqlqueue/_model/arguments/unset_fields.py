@@ -2,18 +2,16 @@
 Leaves the unset fields of pydantic models out of their JSON, so that they are still unset when they are restored.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Literal, NamedTuple, TypeAlias, get_args, get_origin
+from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 from .annotations import unwrap
 
 __all__ = ["is_omissible", "with_unset", "without_unset"]
 
-Path: TypeAlias = tuple[Any, ...]
+type Path = tuple[Any, ...]
 """The keys and indexes that lead to a part of the JSON."""
 
 

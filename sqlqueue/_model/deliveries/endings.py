@@ -2,8 +2,6 @@
 How a job leaves the jobs table.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sqlqueue._model.text.failure import Failure

@@ -4,14 +4,11 @@ For how long an expired lease or hold still counts, because an outage may have k
 A worker computes that in `_worker/policy/grace.py`. Other callers use these fixed values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeAlias
 
 __all__ = ["UNSEEN_OUTAGE", "Grace", "cautious_grace", "no_grace"]
 
-Grace: TypeAlias = Callable[[], int]
+type Grace = Callable[[], int]
 """Returns the seconds. Call it after the statement that has found the lease expired, as that may have hung."""
 
 UNSEEN_OUTAGE = 300

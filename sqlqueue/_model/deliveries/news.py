@@ -2,8 +2,6 @@
 The kinds of push notifications that an idle worker can get.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 __all__ = ["News"]

@@ -2,8 +2,6 @@
 Throttles: rate limits and circuit breakers, which make jobs wait for a time and not for other jobs.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import NamedTuple
 

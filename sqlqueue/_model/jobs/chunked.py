@@ -2,8 +2,6 @@
 Jobs whose handler takes many items in one call. Each item is pushed as a job of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from inspect import Parameter
 from typing import Annotated, Any, Self, Unpack, get_args, get_origin

@@ -9,23 +9,19 @@ object, and in the checker ty every type, as a class could inherit from both tha
 match common first arguments, such as str. For the rest, ty accepts any arguments at the push.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, final, overload
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, final, overload
 from uuid import UUID
 
 from sqlalchemy import Connection
 from sqlalchemy.orm import Session
 
 from sqlqueue._model.runs.context import JobContext
+from sqlqueue._model.session_types import AsyncConnection, AsyncSession
 
 from .job import JobFunction
-
-if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 
 __all__ = [
     "ChunkedDecorator",
@@ -39,11 +35,12 @@ __all__ = [
     "V_contra",
 ]
 
+# Not type parameters, whose constraints each overload would have to repeat.
 P = ParamSpec("P")
 E = TypeVar("E")
 R = TypeVar("R")
-S = TypeVar("S", bound="Session | Connection | AsyncSession | AsyncConnection")
-Plain = TypeVar("Plain", Session, Connection, "AsyncSession", "AsyncConnection")
+S = TypeVar("S", bound=Session | Connection | AsyncSession | AsyncConnection)
+Plain = TypeVar("Plain", Session, Connection, AsyncSession, AsyncConnection)
 R_co = TypeVar("R_co", covariant=True)
 V_contra = TypeVar(
     "V_contra",

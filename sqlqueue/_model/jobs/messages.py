@@ -2,8 +2,6 @@
 A relay's message before its push.
 """
 
-from __future__ import annotations
-
 import uuid
 
 from sqlqueue._model.arguments.serialization import to_json

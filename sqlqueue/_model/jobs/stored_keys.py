@@ -2,8 +2,6 @@
 The stored forms of the keys that users give. Released versions have written them, so they never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

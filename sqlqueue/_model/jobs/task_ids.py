@@ -2,8 +2,6 @@
 Generates the id of a task that was pushed without its library, as by `push_named`, and so has none.
 """
 
-from __future__ import annotations
-
 from uuid import NAMESPACE_OID, UUID, uuid5
 
 __all__ = ["job_id_in", "made_up_id"]

@@ -2,8 +2,6 @@
 Jobs that another library defines and calls: Celery's tasks and Dramatiq's actors. Both are called tasks here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial

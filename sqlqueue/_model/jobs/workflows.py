@@ -5,22 +5,18 @@ What runs later is stored as JSON: the rest of a chain beside its present link, 
 of the batch.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, OptionError
 
 from .job import NOTHING, BoundJob, Job, Pushable, Pushed, PushTarget
 from .options import PushOptions
-
-if TYPE_CHECKING:
-    from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 
 __all__ = [
     "CALLBACKS",
@@ -124,8 +120,7 @@ class Batch(_Workflow):
         object.__setattr__(self, "depth", 1 + max(map(depth_of, parts)))
 
 
-Workflow: TypeAlias = BoundJob | Chain | Batch
-W = TypeVar("W", bound=Workflow)
+type Workflow = BoundJob | Chain | Batch
 CALLBACKS = ("on_success", "on_failure", "on_finish")
 
 
@@ -277,7 +272,7 @@ def with_headers(item: Workflow, headers: Mapping[str, str]) -> Workflow:
     return replace_jobs(item, add)
 
 
-def with_shard(item: W, shard: str | None) -> W:
+def with_shard[W: Workflow](item: W, shard: str | None) -> W:
     if not shard:
         return item
     return cast(W, replace_jobs(item, lambda job: replace(job, options=replace(job.options, shard=shard))))

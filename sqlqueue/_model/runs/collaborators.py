@@ -2,17 +2,12 @@
 The protocols through which a `HandlerRun` uses objects of the layers above it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import Any, ParamSpec, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .steps import StepRunner
 
 __all__ = ["BlockingCaller", "EnqueueSessions", "RunTransaction", "StepSource", "TimeoutWatch"]
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class TimeoutWatch(Protocol):
@@ -23,7 +18,7 @@ class TimeoutWatch(Protocol):
     fired: bool
     due: float
 
-    def shielded(self, call: Callable[P, T], /) -> Callable[P, T]: ...
+    def shielded[**P, T](self, call: Callable[P, T], /) -> Callable[P, T]: ...
     def was_raised_here(self) -> bool: ...
     def raise_if_due(self) -> None: ...
 
@@ -33,7 +28,7 @@ class BlockingCaller(Protocol):
     Makes a synchronous call for a coroutine, in another thread or in a greenlet.
     """
 
-    def run(self, call: Callable[[], T], /) -> Awaitable[T]: ...
+    def run[T](self, call: Callable[[], T], /) -> Awaitable[T]: ...
 
 
 class StepSource(Protocol):

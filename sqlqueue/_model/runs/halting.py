@@ -2,8 +2,6 @@
 Unwinds a handler that must not go on.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from .handler_run import HandlerRun

@@ -2,8 +2,6 @@
 A claimed job and the state of its lease.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ Sync middleware wraps sync handlers, and async middleware wraps async handlers. 
 through `_execution/async_handlers/adapters.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -16,14 +14,12 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import partial
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sqlqueue._model.deliveries.outcomes import Discard, Fail, Release, Retry
 
 from .context import run_of
-
-if TYPE_CHECKING:
-    from .context import CallNext, JobContext, Layer
+lazy from .context import CallNext, JobContext, Layer
 
 __all__ = [
     "Around",

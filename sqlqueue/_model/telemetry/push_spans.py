@@ -2,18 +2,13 @@
 Keeps the tracing spans of a push open from when its headers are filled in until its rows are written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import ParamSpec, TypeAlias, TypeVar
 
 __all__ = ["end_with_push", "is_pushing", "with_spans"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
-Ending: TypeAlias = Callable[[BaseException | None], object]
+type Ending = Callable[[BaseException | None], object]
 """Ends a span. It gets the error of the push, if any."""
 
 
@@ -31,7 +26,7 @@ def is_pushing() -> bool:
     return push is not None and push.is_open
 
 
-def with_spans(write: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+def with_spans[**P, T](write: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """
     Call a function that pushes, and then end the tracing spans that it began.
     """

@@ -2,8 +2,6 @@
 How to install an optional dependency.
 """
 
-from __future__ import annotations
-
 __all__ = ["install_command"]
 
 # The extras of pyproject.toml that errors refer to; those of the databases are named by their drivers.

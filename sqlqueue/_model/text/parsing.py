@@ -4,8 +4,6 @@ Reads durations, sizes, timestamps and time zones as people type them, for Pytho
 Each function takes the value and the name of its option, and raises an `OptionError` that begins with that name.
 """
 
-from __future__ import annotations
-
 import difflib
 import math
 import re

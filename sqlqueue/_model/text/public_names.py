@@ -2,8 +2,6 @@
 The public names of our exceptions, for display. They are stored under the private names that earlier releases used.
 """
 
-from __future__ import annotations
-
 import re
 
 __all__ = ["PRIVATE_MODULES", "stored_name", "with_public_names"]

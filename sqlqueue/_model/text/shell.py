@@ -2,8 +2,6 @@
 Quotes the commands that messages suggest, for the shell of this platform.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,10 +4,8 @@ URLs as other libraries hold them: pydantic's DSNs and secrets, Starlette's URL 
 They are recognized by their shape, so that none of these libraries is imported.
 """
 
-from __future__ import annotations
-
 import sys
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 from urllib.parse import ParseResult, SplitResult, unquote
 
 __all__ = ["URLText", "unwrap_url"]
@@ -26,7 +24,7 @@ class StarletteSecret(Protocol):
     _value: str  # it has nothing public by which a type checker could tell it from other objects
 
 
-URLText: TypeAlias = str | ParsedURL | PydanticSecret | StarletteSecret
+type URLText = str | ParsedURL | PydanticSecret | StarletteSecret
 
 
 def unwrap_url(value: Any) -> Any:

@@ -2,8 +2,6 @@
 How messages name types and durations.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
 
 __all__ = ["class_name", "duration_text", "plain_number", "range_text", "type_name"]

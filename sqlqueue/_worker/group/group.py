@@ -2,8 +2,6 @@
 The supervising process: keeps a number of workers running, and stops them together.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Sequence

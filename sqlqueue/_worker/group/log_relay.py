@@ -2,8 +2,6 @@
 Takes the supervising process's log records to the application's handlers, which exist only in its workers.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterable, Sequence

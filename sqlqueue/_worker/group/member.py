@@ -2,8 +2,6 @@
 One worker process, as the supervising process sees it.
 """
 
-from __future__ import annotations
-
 import math
 import signal
 import time

@@ -2,8 +2,6 @@
 What the supervising process and its workers tell each other. A worker also sends its `Health`, if it is asked to.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from sqlqueue.events import Event

@@ -2,8 +2,6 @@
 Listens for pushes by other processes, on PostgreSQL and SQLite.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Callable, Collection

@@ -2,8 +2,6 @@
 Records in a worker's row whether it is idle. Pushes notify such workers, and other workers count on their polls.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

@@ -5,8 +5,6 @@ They are not pickled: many cannot be, and unpickling would run the application's
 class name, message, frames and causes of the original, which is what log formatters and error trackers read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import traceback
 from collections.abc import Iterable, Iterator

@@ -2,8 +2,6 @@
 The main function of the template process, and the setup and exit of a forked child. See `template.py`.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import logging

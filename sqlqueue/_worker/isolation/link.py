@@ -2,8 +2,6 @@
 A child's side of its link to the worker.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import threading

@@ -5,8 +5,6 @@ Handlers that importing the application sets up work there as they are. A record
 whose logging may have been configured later.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext

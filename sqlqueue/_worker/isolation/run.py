@@ -2,8 +2,6 @@
 The worker's side of one isolated job.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import signal

@@ -2,8 +2,6 @@
 Claims jobs when `policy/claiming.py` says so.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 Ended jobs on their way from the slots to the settler.
 """
 
-from __future__ import annotations
-
 import math
 
 from sqlqueue._model.runs.held_job import HeldJob

@@ -2,8 +2,6 @@
 Renews the leases that `policy/leases.py` says are due.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 The series that a worker runs. See `_consumer/series.py` for what they are in the database.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -2,8 +2,6 @@
 Writes the start marks of tasks that must not be repeated. See `_lifecycle/start_marks.py`.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial

@@ -7,13 +7,11 @@ When (`observe`): that depends on how the last claim went, which is its `Mode`. 
 A worker gets jobs in one other way: a settlement may lease the successors of its jobs. See `settling.may_hand_over`.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from sqlqueue._model.deliveries.news import News
 
@@ -191,7 +189,7 @@ class Stop:
     reason: str
 
 
-Action: TypeAlias = ClaimJobs | WaitToClaim | ReturnWaiting | StopIdling | WakeOthers | Stop
+type Action = ClaimJobs | WaitToClaim | ReturnWaiting | StopIdling | WakeOthers | Stop
 
 
 class ClaimPolicy:

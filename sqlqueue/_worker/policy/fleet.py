@@ -6,8 +6,6 @@ gives it a time slice by the database's clock. So there is no leader and no mess
 or a worker has died, a slice is used twice or not at all. That costs a statement or a delay, never a job.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["ALONE", "LONGEST_CYCLE", "Place"]

@@ -6,8 +6,6 @@ that have expired still count during an outage, and for a *grace* after it. If t
 worker come back later.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -2,10 +2,8 @@
 Which leases a worker renews, and when it gives one up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 __all__ = ["due", "expired", "interval"]
 
@@ -31,9 +29,6 @@ class Held(Protocol):
     def written_progress(self) -> object: ...
 
 
-H = TypeVar("H", bound=Held)
-
-
 def interval(lease: float, *, after_failure: bool = False) -> float:
     """
     Seconds between two checks for leases to renew. A failed renewal leaves two thirds of the lease for retries.
@@ -41,7 +36,7 @@ def interval(lease: float, *, after_failure: bool = False) -> float:
     return min(lease / 3, MAX_INTERVAL) / (4 if after_failure else 1)
 
 
-def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
+def due[H: Held](now: float, jobs: Iterable[H], lease: float) -> list[H]:
     """
     The jobs to renew: before a third of their lease is over, or when they have progress or a start time to write.
     """
@@ -57,7 +52,7 @@ def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
     return [job for job in jobs if is_due(job)]
 
 
-def expired(now: float, jobs: Iterable[H], lease: float) -> list[H]:
+def expired[H: Held](now: float, jobs: Iterable[H], lease: float) -> list[H]:
     """
     The jobs that another worker may have claimed by now.
 

@@ -5,8 +5,6 @@ It has the same reasons in a fleet as alone: an interval has passed, a known job
 fleet it waits for its time slice, so that all workers together poll about as often as one.
 """
 
-from __future__ import annotations
-
 import math
 
 from sqlqueue._model.deliveries.news import News

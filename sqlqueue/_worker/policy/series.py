@@ -2,8 +2,6 @@
 How many jobs of one key a worker leases together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

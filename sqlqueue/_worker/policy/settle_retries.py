@@ -4,8 +4,6 @@ How long a worker tries to write an outcome that the database refuses with an un
 The outcome itself may be the cause, as with a trigger. But a proxy may also report an outage in its own way.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Sequence
 

@@ -5,8 +5,6 @@ It ends in two stages. First it claims nothing more, and running jobs go on. The
 handing them back.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import NamedTuple

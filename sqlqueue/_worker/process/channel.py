@@ -2,8 +2,6 @@
 Messages between a process and a child that it has started.
 """
 
-from __future__ import annotations
-
 import contextlib
 import pickle
 import select

@@ -2,8 +2,6 @@
 Ends a worker's process although Python would wait for threads that jobs have left, or for a stalled log.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

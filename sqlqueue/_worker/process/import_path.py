@@ -2,8 +2,6 @@
 The position of the current directory in `sys.path`: after the standard library, and before installed packages.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -2,8 +2,6 @@
 The thread that supervises a worker, its shards or a group of processes: how it sleeps, and what a signal does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import faulthandler
 import math

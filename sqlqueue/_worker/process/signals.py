@@ -2,8 +2,6 @@
 Process-wide settings while a worker runs in the main thread: signal handlers, the garbage collector and the GIL.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc
@@ -25,8 +23,6 @@ COPY_WITHIN = 3.0
 """In seconds. supervisord takes up to one to pass a signal on, and longer on a busy host."""
 SWITCH_INTERVAL = 0.0005
 DEFAULT_SWITCH_INTERVAL = 0.005
-MAX_FROZEN_BY_PYTHON = 2000
-"""Python 3.12 counts about 400 immortal objects as frozen. `gc.freeze()` freezes over 4,000 in an empty program."""
 
 _before: dict[int, Any] = {}
 """The program's own handlers, by signal, while a worker has others."""
@@ -101,7 +97,7 @@ def tuned_interpreter() -> Iterator[None]:
     Tune the garbage collector and the GIL's switch interval, unless the application has configured them.
     """
     with contextlib.ExitStack() as undo:
-        if gc.get_freeze_count() <= MAX_FROZEN_BY_PYTHON:
+        if not gc.get_freeze_count():
             # Otherwise the collector keeps scanning all modules of the application, which takes a fifth of the time of
             # a worker with short jobs.
             gc.freeze()

@@ -2,8 +2,6 @@
 Finds the handlers in the stacks that faulthandler prints for another process.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import takewhile
 from typing import NamedTuple

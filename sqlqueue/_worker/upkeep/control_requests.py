@@ -2,8 +2,6 @@
 Carries out requests to all workers: paused queues, restarts, cancelled jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass

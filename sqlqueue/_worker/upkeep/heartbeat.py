@@ -2,8 +2,6 @@
 The worker's row: that it is alive, what it runs, and whether it can do its work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

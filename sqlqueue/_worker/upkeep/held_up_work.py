@@ -4,8 +4,6 @@ What a worker could do, and what locks keep it from doing.
 A worker skips locked rows, or gives up on them after a moment, so the server does not show it as waiting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 

@@ -2,8 +2,6 @@
 Work that repeats at intervals.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

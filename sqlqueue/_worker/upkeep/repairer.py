@@ -2,8 +2,6 @@
 Recovers missed handovers and folds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ A machine that vanishes closes no connection, so the server keeps the transactio
 for hours. But a healthy worker looks the same while a handler holds the GIL.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Set
 from dataclasses import dataclass, field

@@ -11,8 +11,6 @@ signals. Only its pool and its consumer are replaced.
     spawning.py    lets a child that is not forked find the application
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from sqlqueue._model.logs import log

@@ -2,15 +2,12 @@
 What Celery's thread does while our worker runs in another, and how Celery's shutdown reaches that worker.
 """
 
-from __future__ import annotations
-
 import queue as stdlib_queue  # gevent replaces its classes
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import TypeVar
 
 from celery.apps.worker import safe_say
 from celery.exceptions import WorkerShutdown, WorkerTerminate
@@ -22,7 +19,6 @@ from sqlqueue.cli.hosted import HostedWorker
 
 __all__ = ["MainLoop", "apply_timer_entry", "raise_if_shut_down"]
 
-T = TypeVar("T")
 
 POLL_SECONDS = 0.05
 ENDED_BY_COLD_SHUTDOWN = ("prefork", "gevent")
@@ -75,7 +71,7 @@ class MainLoop:
             self._hosted.ended.wait()
         return outcome
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         future: Future[T] = Future()
 
         def make_call() -> None:

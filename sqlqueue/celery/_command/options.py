@@ -2,8 +2,6 @@
 Translates the flags and settings of `celery worker` into our worker's options.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -2,8 +2,6 @@
 Replaces Celery's pool. It runs nothing: our worker's threads and child processes do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NoReturn
 

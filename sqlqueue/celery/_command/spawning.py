@@ -2,8 +2,6 @@
 Lets a spawned child process of `celery worker` import the application from `-A`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

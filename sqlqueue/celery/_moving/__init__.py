@@ -2,8 +2,6 @@
 Celery's side of `take-over` and `hand-back`. Senders and workers do not import it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -78,7 +76,7 @@ def _connection(app: Celery, url: str) -> kombu.Connection:
         connection = kombu.Connection(url, **options)
         if connection.transport and not is_database(connection):
             return connection
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         pass  # not chained: the error may quote a part of the password
     except (ImportError, AttributeError) as error:  # some versions of Kombu use None for a missing module
         raise NotConfigured(f"Kombu cannot load its client for this broker, so install that: {error}") from None

@@ -2,8 +2,6 @@
 Moves tasks with only what all of Kombu's transports offer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial

@@ -2,8 +2,6 @@
 Converts between a broker's messages and jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import Context

@@ -4,8 +4,6 @@ Kombu's layout on Redis: a list for each queue and priority, and one hash of the
 Kombu's own `get` pops a message before it records it as held, so a kill in between would lose it.
 """
 
-from __future__ import annotations
-
 import re
 import time
 import uuid

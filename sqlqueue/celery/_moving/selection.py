@@ -2,8 +2,6 @@
 Selects the broker's queues for `take-over`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

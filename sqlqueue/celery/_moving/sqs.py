@@ -2,8 +2,6 @@
 Moves tasks from Amazon SQS. Queues are looked up directly, because Kombu would create them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import kombu

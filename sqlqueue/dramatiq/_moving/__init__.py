@@ -2,8 +2,6 @@
 Moves messages from and to Dramatiq's own brokers. Their clients are imported lazily.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import AbstractContextManager, closing
 from urllib.parse import urlsplit

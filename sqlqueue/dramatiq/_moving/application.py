@@ -2,8 +2,6 @@
 Converts between the messages on any of Dramatiq's brokers and the application's jobs.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

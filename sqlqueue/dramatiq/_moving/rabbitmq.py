@@ -4,8 +4,6 @@ Moves Dramatiq's messages from and to RabbitMQ.
 No queue is declared here. A URL does not tell its `max_priority`, and a wrong one would lock the workers out.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -59,7 +57,7 @@ class Delivery(NamedTuple):
 def connect(application: Application, url: str) -> Iterator[OtherBroker]:
     try:
         broker = RabbitmqBroker(url=url.split(";"), middleware=[])
-    except (OSError, SyntaxError, TypeError, ValueError):
+    except OSError, SyntaxError, TypeError, ValueError:
         raise OptionError(BAD_URL) from None
     for node in broker.parameters:
         node.heartbeat = node.heartbeat or TIMEOUT
@@ -233,7 +231,7 @@ class RabbitMQ:
             (message.properties.headers or {}).pop(name, None)
         try:
             self._confirmed(source, message.body, message.properties)
-        except (exceptions.ChannelClosedByBroker, exceptions.NackError, exceptions.UnroutableError):
+        except exceptions.ChannelClosedByBroker, exceptions.NackError, exceptions.UnroutableError:
             report.add_note(
                 f"RabbitMQ refuses copies of what is left in {source}, so each move counts towards its delivery limit."
             )

@@ -4,8 +4,6 @@ Moves messages from and to Redis. Dramatiq's `brokers/redis/dispatch.lua` docume
 Dramatiq's consumer is not used: it can neither peek nor reach a killed worker's messages.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -54,7 +52,7 @@ def connect(application: Application, url: str) -> Iterator[OtherBroker]:
         namespace = client.connection_pool.connection_kwargs.pop("namespace", None)
         with _reaching():
             client.ping()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise OptionError(BAD_URL) from None
     with closing(client):
         if namespace is None:

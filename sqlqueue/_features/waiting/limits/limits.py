@@ -2,8 +2,6 @@
 Who holds the slots of a concurrency limit, and who is next. A slot is held for as long as the lease of its job.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from dataclasses import dataclass, field, replace

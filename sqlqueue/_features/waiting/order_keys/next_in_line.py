@@ -2,8 +2,6 @@
 Reads the jobs of order keys through the `ordered_by` index, without claiming them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from typing import Any
 

@@ -2,8 +2,6 @@
 The state of circuit breakers: the number of exceptions in the current window, or the end of a pause.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import sqlalchemy as sa

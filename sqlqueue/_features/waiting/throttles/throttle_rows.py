@@ -10,8 +10,6 @@ than the true one, and is rewritten once a minute. A worker of 0.3 that still ru
 journal's marker in `owner` when it writes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Collection, Iterable, Mapping

@@ -2,8 +2,6 @@
 The repair's search for throttles whose waiters no worker wakes. It reads all lists in bulk, and without locks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -2,8 +2,6 @@
 Parks the jobs that a rate limit or a circuit breaker has refused, and wakes those that are next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence, Set
 
 import sqlalchemy as sa

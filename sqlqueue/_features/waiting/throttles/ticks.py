@@ -2,8 +2,6 @@
 A tick: one transaction that chooses the waiters for the next permits of some throttles, and sets their next timers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -5,8 +5,6 @@ The worker that parks a throttle's first job sets a timer, and each tick sets th
 dies, another worker's standby timer or repair takes over. For a per-worker rate, every worker has its own timer.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import threading

@@ -9,8 +9,6 @@ But if a woken job stays unclaimed, the next one of its queue would too. So a li
 of its waiters are woken.
 """
 
-from __future__ import annotations
-
 import math
 from datetime import datetime, timedelta
 from enum import Enum, auto

@@ -74,7 +74,7 @@ def _retry_or_refuse(world: FlowWorld, flow: Flow, from_step: str | None, argume
     before = world.tables.snapshot()
     try:
         return world.application.queue.failed.retry(id=flow.id, from_step=from_step, arguments=arguments)
-    except (ArgumentError, StepError):
+    except ArgumentError, StepError:
         assert world.tables.snapshot() == before, f"F2 the refused retry of {flow} has changed something"
         raise
 
