@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType
+from types import LazyImportType, ModuleType
 from typing import Any
 
 from sqlqueue._model.text.wording import type_name
@@ -18,7 +18,7 @@ from sqlqueue._queue import Queue, parts_of
 
 from .errors import WrongUsage
 
-__all__ = ["APP", "App", "app_of", "import_app", "import_hint", "import_value", "queues_in"]
+__all__ = ["APP", "App", "app_of", "find_queues", "import_app", "import_hint", "import_value", "queues_in"]
 
 DOTTED = r"[^\W\d]\w*(\.[^\W\d]\w*)*"
 APP = re.compile(rf"(?!\w+\()(?P<module>{DOTTED})(:(?P<path>{DOTTED}))?(?P<call>\(\))?")
@@ -85,7 +85,7 @@ def _import_longest(dotted: str, *, is_called: bool) -> tuple[ModuleType, list[s
 
 
 def _only_queue(module: ModuleType, setting: str) -> Queue:
-    queues = queues_in(module)
+    queues = find_queues(module)
     name = module.__name__
     if not queues:
         advice = f"name an object with a .queue or a function, as in {name}:create()"
@@ -97,6 +97,27 @@ def _only_queue(module: ModuleType, setting: str) -> Queue:
         choices = ", ".join(f"{name}:{variable}" for variable in queues)
         raise WrongUsage(f"{setting}: the module {name} has several queues; name one: {choices}")
     return whole[0]
+
+
+def find_queues(module: ModuleType) -> dict[str, Queue]:
+    """
+    The queues in a module's variables. If it has none, its lazy imports are resolved.
+
+    Raises:
+        ImportError: there is no queue, and a lazy import that may be one has failed.
+    """
+    if queues := queues_in(module):
+        return queues
+    failure = None
+    for name, value in vars(module).copy().items():
+        if type(value) is LazyImportType:
+            try:
+                getattr(module, name)
+            except ImportError as error:  # it may be of an optional package
+                failure = failure or error
+    if not (queues := queues_in(module)) and failure:
+        raise failure
+    return queues
 
 
 def queues_in(module: ModuleType) -> dict[str, Queue]:

@@ -10,7 +10,7 @@ from typing import Any
 
 from sqlqueue._queue import Queue
 
-from .app_lookup import App, app_of, import_value, queues_in
+from .app_lookup import App, app_of, find_queues, import_value
 from .errors import WrongUsage
 
 __all__ = ["NO_LIBRARY", "import_task_app"]
@@ -26,12 +26,12 @@ def import_task_app(app: re.Match[str], setting: str) -> App:
     Import `--app`, which here may also be what `celery -A` or `dramatiq` takes.
     """
     value = import_value(app, setting)
+    is_bare_module = isinstance(value, ModuleType) and not find_queues(value)  # first, as it resolves lazy imports
     queues = {*_celery_queues(value), *_dramatiq_queues(value)}
     if len(queues) > 1:
         raise WrongUsage(f"{setting}: its tasks use several Queues; name one application or broker as MODULE:NAME")
     if queues:
         return App(app.string, value, queues.pop())
-    is_bare_module = isinstance(value, ModuleType) and not queues_in(value)
     if is_bare_module or _is_a(value, "celery", "Celery") or _is_a(value, "dramatiq", "Broker"):
         raise WrongUsage(f"{setting}: {NO_LIBRARY}")
     return app_of(value, app, setting)

@@ -125,7 +125,7 @@ def _encode(value: Any, levels: int) -> Any:
     """
     if value is None or isinstance(value, str | int | float):
         return any_json(value, levels)
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return _DICT.encode(value, levels)
     if isinstance(value, list | tuple):
         return _LIST.encode(list(value), levels)
@@ -173,7 +173,7 @@ def _parts(value: Any, levels: int, place: str = "") -> Iterator[tuple[str, Any]
     """
     kind: Any = type(value)
     inner: list[tuple[str, Any]] = []
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         inner = [(f"{{{index}}}", part) for index, pair in enumerate(value.items()) for part in pair]
     elif isinstance(value, list | tuple | set | frozenset | deque):
         inner = [(f"[{index}]", item) for index, item in enumerate(value)]

@@ -2,8 +2,6 @@
 Replicated servers whose primary changes during a chaos run. Everything listens on loopback.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import select
@@ -18,7 +16,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.pool import NullPool
@@ -26,12 +24,11 @@ from sqlalchemy.pool import NullPool
 from tests.chaos.cluster import Arena
 from tests.support.servers import PASSWORD, USER, Guardian, Instance, MySQL, PostgreSQL, find_program
 
-Node = TypeVar("Node", bound=Instance)
 PATIENCE = 180.0
 
 
 @contextmanager
-def _nodes(kind: type[Node], count: int) -> Iterator[list[Node]]:
+def _nodes[Node: Instance](kind: type[Node], count: int) -> Iterator[list[Node]]:
     """
     Private servers that are prepared and not started.
     """

@@ -2,23 +2,18 @@
 The operator of a chaos run. It notes each action that has taken effect, or may have, so that the checker excuses only those.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
-from typing import TypeVar
 
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import FailedJob, LockTimeout, Queue
 from tests.chaos import chunks
 from tests.support.internals import reencrypt_all
-
-T = TypeVar("T")
 
 FOLLOW_UP = "follow-up"
 """The `on_failure` job. It has the `push` of the job that failed, so the operator leaves it alone."""
@@ -32,7 +27,7 @@ def push_of(payload: str) -> str:
     return str(arguments.get("item", arguments)["push"])
 
 
-def attempt(call: Callable[[], T]) -> T | None:
+def attempt[T](call: Callable[[], T]) -> T | None:
     """
     Returns None after a database error, when the call may or may not have taken effect.
     """
@@ -41,7 +36,7 @@ def attempt(call: Callable[[], T]) -> T | None:
     return None
 
 
-def insist(call: Callable[[], T]) -> T:
+def insist[T](call: Callable[[], T]) -> T:
     while (answer := attempt(call)) is None:
         time.sleep(0.1)
     return answer

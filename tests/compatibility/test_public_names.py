@@ -78,3 +78,39 @@ def _delivery(payload: dict[str, object]) -> Delivery:
 def test_the_modules_that_a_queue_used_to_import_are_still_attributes_of_the_package() -> None:
     code = "import sqlqueue; sqlqueue.Queue(); sqlqueue.events.JobFailed, sqlqueue.relay.Relay, sqlqueue.migrations"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+INSPECT_ALL = """
+import importlib, inspect, pkgutil, sys, typing
+sys.modules.update(dict.fromkeys(sys.argv[1:]))
+import sqlqueue
+
+def functions_of(value):
+    if isinstance(value, type):
+        members = (member for kind in value.__mro__ if kind.__module__.startswith("sqlqueue") for member in vars(kind).items())
+        for name, member in members:
+            if not name.startswith("_") or name in ("__init__", "__call__"):
+                for holder in ("fget", "func", "__func__"):
+                    member = getattr(member, holder, member)
+                yield from functions_of(member) if inspect.isfunction(member) else ()
+    if inspect.isfunction(value) or (isinstance(value, type) and not issubclass(value, BaseException | dict)):
+        yield value
+
+names = ["sqlqueue.testing.plugin", *(f"sqlqueue.{one.name}" for one in pkgutil.iter_modules(sqlqueue.__path__) if one.name[0] != "_")]
+modules = [sqlqueue, *map(importlib.import_module, names)]
+queue = sqlqueue.Queue()
+reached = [type(getattr(queue, name)) for name in ("failed", "finished", "batches", "schedules", "headers")]
+for value in [*reached, *(getattr(module, name) for module in modules for name in module.__all__)]:
+    for function in functions_of(value):
+        str(inspect.signature(function))
+        typing.get_type_hints(function)
+        print(function.__qualname__)
+"""
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("missing", [[], ["greenlet"]], ids=["with greenlet", "without greenlet"])
+def test_every_public_signature_can_be_inspected(missing):
+    done = subprocess.run([sys.executable, "-c", INSPECT_ALL, *missing], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout[-200:] + done.stderr
+    assert {"Queue", "Job.push_async", "SessionMethods.begin_async", "drain_async", "Clock.__init__"} <= set(done.stdout.split())

@@ -8,8 +8,6 @@ import re
 import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
-from functools import cached_property
 from unittest import mock
 
 import pytest
@@ -32,12 +30,7 @@ def test_the_reference_lists_every_member():
 
 def test_annotations_can_be_resolved():
     methods = {name: method for name, method in inspect.getmembers(Queue, inspect.isfunction) if name in MEMBERS}
-    # The types of sessions and of SQLAlchemy's asyncio extension are only imported for type checkers.
-    hints = {
-        name: typing.get_type_hints(method)
-        for name, method in methods.items()
-        if not re.search("Async|AnySession", str(method.__annotations__))
-    }
+    hints = {name: typing.get_type_hints(method) for name, method in methods.items()}
     assert typing.get_type_hints(Queue.get)["return"] == typing.get_type_hints(Queue.get_async)["return"] == JobInfo | None
     assert hints["relay"]["return"] is Relay
     assert hints["on"]["kinds"] == type[Event]
@@ -69,7 +62,6 @@ def test_threads_that_race_get_the_same_part(monkeypatch):
         both_build.wait()
 
     monkeypatch.setattr(type(Queue().failed), "__init__", meet)
-    monkeypatch.setattr(cached_property, "lock", property(lambda _: nullcontext()), raising=False)  # as from Python 3.12 on
     queue = Queue()
     with ThreadPoolExecutor(2) as pool:
         first, second = pool.map(lambda _: queue.failed, range(2))

@@ -2,12 +2,10 @@
 Strangers' locks: a group waits for nobody, and says what it could not do.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import sqlalchemy as sa
@@ -52,8 +50,6 @@ from tests.support.rows import (
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
 
-T = TypeVar("T")
-
 OUTCOMES: dict[str, Any] = {
     "complete": DONE,
     "release": again_in(60, "no"),
@@ -70,7 +66,7 @@ def queue(queue: Queue, engine: Engine) -> Queue:
     return queue
 
 
-def at_once(work: Callable[[], T]) -> T:
+def at_once[T](work: Callable[[], T]) -> T:
     """Nothing here may wait for a lock. Where it did, it would be for seconds: InnoDB's shortest wait is one, ours are ten."""
     began = time.monotonic()
     result = work()

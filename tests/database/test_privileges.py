@@ -175,7 +175,7 @@ def test_calls_work_with_the_privileges_of_their_row(ids, url, row, caplog):
 @pytest.mark.databases("sqlite")
 def test_the_rows_cover_every_public_call(queue):
     parts = {"": queue} | {f"{name}.": getattr(queue, name) for name in ("failed", "finished", "batches", "schedules")}
-    classes = [(prefix, kind) for prefix, part in parts.items() for kind in type(part).__mro__ if "deprecated" not in kind.__module__]
+    classes = [(prefix, kind) for prefix, part in parts.items() for kind in type(part).__mro__]
     public = {prefix + name for prefix, kind in classes for name, value in vars(kind).items() if name[0] != "_" and callable(value)}
     called = set(re.findall(r"queue\.([\w.]+)\(", "".join(map(inspect.getsource, CALLS.values()))))
     assert {name.removesuffix("_async") for name in public} - called == set(WITHOUT_DATABASE.split())

@@ -1,7 +1,7 @@
 """
 Writes the API reference from the docstrings: python -m tests.docs.api
 
-Griffe parses the source without importing it, so the pages depend neither on the version of Python nor on optional packages.
+Griffe parses the source without importing it, so the pages do not depend on optional packages.
 """
 
 import re
@@ -111,9 +111,9 @@ def entry(path, level, names=None):
     elif one.is_function:
         yield f"{level} `{one.name}()`"
         definition = signature(one)
-    elif is_type_alias(one):
+    elif one.is_type_alias:
         yield f"{level} type `{one.name}`"
-        definition = f"{one.name} = {source(one.value)}"
+        definition = f"type {one.name} = {source(one.value)}"
     else:
         yield f"{level} `{one.name}`"
         definition = f"{one.name} = ..."
@@ -128,12 +128,8 @@ def entry(path, level, names=None):
 
 def exports(module):
     """In the order of the source, which has base classes first."""
-    current = [target(module[name]) for name in module.exports if not is_deprecated(module[name])]
+    current = [target(module[name]) for name in module.exports]
     return [one.name for one in sorted(current, key=lambda one: (one.module.path, one.lineno))]
-
-
-def is_deprecated(one):
-    return target(one).module.name == "_deprecated" or (one.docstring and one.docstring.value.startswith("Deprecated"))
 
 
 def members_of(owner, names):
@@ -142,7 +138,7 @@ def members_of(owner, names):
     internal = INTERNAL.get(owner.name, "").split()
     members = [target(member) for name, member in owner.all_members.items() if not name.startswith("_") and name not in internal]
     has_fields = "dataclass" in owner.labels or is_enum(owner)
-    return [member for member in members if not is_deprecated(member) and (member.docstring or (has_fields and member.is_attribute))]
+    return [member for member in members if member.docstring or (has_fields and member.is_attribute)]
 
 
 def is_enum(one):
@@ -262,21 +258,15 @@ def definition_of(expression):
 
 def is_our_module(expression):
     defined = definition_of(expression)
-    return defined is not None and (defined.is_module or (defined.is_attribute and str(defined.value).startswith("LazyModule(")))
+    return defined is not None and defined.is_module
 
 
 def expanded(name):
     defined = definition_of(name)
-    is_variable = defined is not None and defined.is_attribute and defined.parent.is_module
+    is_variable = defined is not None and (defined.is_attribute or defined.is_type_alias) and defined.parent.is_module
     if not is_variable or str(defined.value).startswith(("TypeVar(", "ParamSpec(")):
         return name.name
-    if is_type_alias(defined) and isinstance(defined.value, str):  # it is in quotes
-        return re.sub(r"\w+", lambda word: SPELLINGS.get(word[0], word[0]), defined.value.strip("'"))
     return source(defined.value)
-
-
-def is_type_alias(one):
-    return str(one.annotation) == "TypeAlias"
 
 
 # Text

@@ -55,6 +55,10 @@ KEYWORD_HOMES = {
 SPELLINGS = {
     "AnyAsyncSession": "AsyncSession | AsyncConnection | async_scoped_session",
     "AnySession": "Session | Connection | scoped_session",
+    "AsyncConnection": "AsyncConnection",
+    "AsyncEngine": "AsyncEngine",
+    "AsyncScopedSession": "async_scoped_session",
+    "AsyncSession": "AsyncSession",
     "CallNext": "CallNext",
     "Child": "BoundJob",
     "ChunkedDecorator": "Callable[[Callable], Job]",

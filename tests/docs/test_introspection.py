@@ -71,7 +71,7 @@ def test_the_page_has_a_reason_and_a_cost_for_each_file_that_inspects(trees):
 @pytest.mark.integration
 def test_each_module_that_a_string_names_exists(trees):
     named = {(file, name) for file, tree in trees.items() for name in named_modules(tree)}
-    assert {file for file, _ in named} >= {"sentry.py", "_deprecated.py", "_execution/steps/origins.py", "_execution/steps/task_states.py"}
+    assert {file for file, _ in named} >= {"sentry.py", "_execution/steps/origins.py", "_execution/steps/task_states.py"}
     assert {(file, name) for file, name in named if not exists(name)} - STORED_NAMES == set()
 
 

@@ -13,8 +13,6 @@ import pytest
 import sqlqueue
 from tests.docs import api, command_line, table_contents, tables
 
-DEPRECATED = {"AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"}
-
 
 def read(page: str) -> str:
     return (api.FOLDER / f"{page}.md").read_text()
@@ -24,7 +22,7 @@ def test_every_public_name_has_its_place_in_the_reference() -> None:
     described = set(re.findall(r"^# sqlqueue\.([\w.]+)$", "".join(map(read, api.PAGES)), re.MULTILINE))
     modules = {name for _, name, _ in pkgutil.iter_modules(sqlqueue.__path__) if not name.startswith("_")}
     for module in modules - {"cli", "demo"}:
-        names = set(importlib.import_module(f"sqlqueue.{module}").__all__) - DEPRECATED
+        names = set(importlib.import_module(f"sqlqueue.{module}").__all__)
         assert {f"{module}.{name}" for name in names} <= described
     assert set(sqlqueue.__all__) - {"__version__", *sqlqueue.errors.__all__} <= described
 

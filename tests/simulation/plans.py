@@ -2,15 +2,13 @@
 What can be pushed, as plain values that both the model and the real queue understand, and a generator of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import date, timedelta
 from decimal import Decimal
 from itertools import count
 from random import Random
-from typing import Any, TypeAlias
+from typing import Any
 from uuid import UUID
 
 QUEUES = ("high", "low")
@@ -78,7 +76,7 @@ class BatchPlan:
         return f"{self.label}({list(self.members)}{callbacks}{', stop_on_failure' * self.stop_on_failure})"
 
 
-Plan: TypeAlias = tuple[JobPlan | BatchPlan, ...]
+type Plan = tuple[JobPlan | BatchPlan, ...]
 """The links of a chain. A single job or batch is a chain of one link."""
 
 

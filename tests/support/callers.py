@@ -2,14 +2,11 @@
 What the tests of overlapping pushes share: callers with transactions of their own, held open for as long as it takes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future, wait
 from contextlib import ExitStack
 from threading import Barrier
-from typing import TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy import Connection, Engine
@@ -20,8 +17,6 @@ from tests.support.internals import database_of, tables_of
 from tests.support.process_list import process_table
 from tests.support.producers import ORDERS, is_conflict, wait_at_most
 from tests.support.workers import PATIENCE, eventually
-
-T = TypeVar("T")
 
 JobOfNumber = Job[[int], None]
 A_MOMENT = 0.2
@@ -79,7 +74,7 @@ def push_until_it_commits(job: JobOfNumber, caller: Connection, start: Barrier, 
     return until_it_commits(caller, lambda: job.options(unique=key).push(caller, 1))
 
 
-def until_it_commits(caller: Connection, work: Callable[[], T]) -> tuple[T, int]:
+def until_it_commits[T](caller: Connection, work: Callable[[], T]) -> tuple[T, int]:
     """What a caller does about the database's own errors: its transaction once more. What came of it, and how often it took another try."""
     for tries in range(20):
         try:
@@ -93,7 +88,7 @@ def until_it_commits(caller: Connection, work: Callable[[], T]) -> tuple[T, int]
     raise AssertionError("twenty conflicts in a row")
 
 
-def start_waiting(pool: Executor, observer: Engine, caller: Connection, work: Callable[[], T]) -> Future[T]:
+def start_waiting[T](pool: Executor, observer: Engine, caller: Connection, work: Callable[[], T]) -> Future[T]:
     """Start the caller's work in a thread, and return when it waits for a lock."""
     if not database_of(caller.dialect).locks_rows:
         future = pool.submit(work)

@@ -453,7 +453,7 @@ def a_module_that_the_queue_imports(shop):
 @situation()
 def a_job_that_keeps_a_worker_from_starting(shop):
     @shop.job
-    def broken(order: "Unknown") -> None: ...  # noqa: F821  # the mistake
+    def broken(order: Unknown) -> None: ...  # noqa: F821  # the mistake
 
     put(shop.observer, shop.queue, name="another")
 

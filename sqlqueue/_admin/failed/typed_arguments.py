@@ -5,7 +5,6 @@ From the text that a person has typed to the value of one argument.
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from types import UnionType
 from typing import Any, NamedTuple, Union, get_args, get_origin
 
 from sqlqueue._model.arguments.annotations import unwrap
@@ -70,7 +69,7 @@ def takes_anything(annotation: Any) -> bool:
     Whether an annotation says nothing about the type. With a default of None, a missing annotation is a union.
     """
     annotation = unwrap(annotation)
-    if get_origin(annotation) in (Union, UnionType):
+    if get_origin(annotation) is Union:
         return any(is_untyped(unwrap(member)) for member in get_args(annotation))
     return is_untyped(annotation)
 

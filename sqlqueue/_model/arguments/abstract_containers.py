@@ -17,6 +17,7 @@ from .unset_fields import is_omissible
 
 __all__ = ["with_plain_containers"]
 
+DICTS = (dict, frozendict)
 TEXTS = (str, bytes, bytearray, memoryview, UserString)
 
 type Convert = Callable[[Any, Any], Any]
@@ -53,7 +54,7 @@ def _class_of(annotation: Any) -> Any:
 
 def _is_instance(value: Any, annotation: Any) -> bool:
     kind = _class_of(annotation)
-    return isinstance(kind, type) and issubclass(type(value), dict if is_typed_dict(kind) else kind)
+    return isinstance(kind, type) and issubclass(type(value), DICTS if kind is dict or is_typed_dict(kind) else kind)
 
 
 def _convert_items(value: Any, kind: type, parts: tuple[Any, ...], convert: Convert) -> Any:

@@ -2,7 +2,7 @@
 Whether what was stored for one annotation can be read with another.
 """
 
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Any, Literal, NewType, Union, get_args, get_origin
 
 from .annotations import unwrap
@@ -34,7 +34,7 @@ def members_of(annotation: Any) -> list[Any]:
     plain = unwrap(annotation)
     if isinstance(plain, NewType):
         return members_of(plain.__supertype__)
-    if get_origin(plain) in (Union, UnionType):
+    if get_origin(plain) is Union:
         return [member for part in get_args(plain) for member in members_of(part)]
     if get_origin(plain) is Literal:
         return [NoneType if value is None else Literal[value] for value in get_args(plain)]

@@ -5,15 +5,28 @@ Chooses the codec for an annotation.
 import dataclasses
 import inspect
 import sys
-import types
 import typing
 from collections import abc
 from collections.abc import Callable
-from enum import Enum
+from enum import Enum, EnumType
 from functools import partial
-from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeVar, Union
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    ForwardRef,
+    Literal,
+    NewType,
+    NoExtraItems,
+    NotRequired,
+    Optional,
+    ReadOnly,
+    Required,
+    TypeVar,
+    Union,
+)
 
-from .annotations import UnsupportedAnnotation, alias_value, is_alias, is_typed_dict, parts_of
+from .annotations import UnsupportedAnnotation, alias_value, evaluate, is_alias, is_event_class, is_typed_dict, parts_of
 from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
 from .json_codecs import JSON, JSON_TYPES, STR_CODEC, Codec, dict_codec, scalar_codec, sequence_codec, union_codec
 from .untyped import UNTYPED_CODEC, UNTYPED_KEY_CODEC
@@ -30,8 +43,22 @@ type CodecOf = Callable[[Any], Codec]
 def is_untyped(annotation: Any) -> bool:
     if annotation is inspect.Parameter.empty or annotation is Any or annotation is object:
         return True
+    if isinstance(annotation, TypeVar):
+        return not _names_a_class(_allowed_by(annotation))
     # A ForwardRef is left where an alias refers to itself: `Tree = "int | list[Tree]"`
-    return isinstance(annotation, TypeVar | ForwardRef)
+    return isinstance(annotation, ForwardRef)
+
+
+def _allowed_by(variable: TypeVar) -> Any:
+    allowed = Union[variable.__constraints__ or variable.__bound__ or Any]  # noqa: UP007  # a tuple of members
+    return evaluate(allowed, getattr(sys.modules.get(variable.__module__), "__dict__", {}))
+
+
+def _names_a_class(annotation: Any) -> bool:
+    """
+    Whether an annotation has an enum, a dataclass or a model. Other values come back without their annotation.
+    """
+    return any(isinstance(part, EnumType) or is_event_class(part) for part in parts_of(annotation, []))
 
 
 def codec_for(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool = False) -> Codec:
@@ -111,25 +138,27 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
     """
     origin = typing.get_origin(annotation)
     parts = typing.get_args(annotation)
-    name = getattr(origin, "_name", None)  # by name, as typing_extensions has classes of its own
+    if isinstance(annotation, TypeVar):
+        return of(_allowed_by(annotation))
     if isinstance(annotation, NewType):
         return of(annotation.__supertype__)
     if origin is Annotated:
         return _read_annotated(annotation, of, by_pydantic)
-    if name in ("Required", "NotRequired", "ReadOnly", "Final"):
+    if origin in (Required, NotRequired, ReadOnly, Final):
         return of(parts[0])
-    if (origin is Literal or name == "Literal") and {type(part) for part in parts} <= JSON_TYPES:
+    if origin is Literal and {type(part) for part in parts} <= JSON_TYPES:
         kinds = [type(part) for part in parts]  # 1 equals True, so the types are compared too
         values = list(zip(kinds, parts, strict=True))
         return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=values)
-    if origin in (Union, types.UnionType):
-        return _read_union(annotation, [of(part) for part in parts], by_pydantic)
+    if origin is Union:
+        members = tuple(part for part in parts if type(part) is not sentinel)  # a sentinel is never stored
+        return _read_union(Union[members], [*map(of, members)], by_pydantic)  # noqa: UP007  # a tuple of members
     if origin in (*LISTS, *MAPPINGS) and not parts:  # typing.List
         return of(origin)
     if origin in LISTS:
         return sequence_codec(origin, of(parts[0]))
     if origin in MAPPINGS:
-        key = UNTYPED_KEY_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
+        key = UNTYPED_KEY_CODEC if parts[0] is not object and is_untyped(parts[0]) else of(parts[0])
         if key.reads == {str}:
             return dict_codec(origin.__name__, key, of(parts[1]))
     return by_pydantic(annotation)
@@ -184,8 +213,7 @@ def _read_class(kind: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
         }
     else:
         # `__required_keys__` does not know of NotRequired where a module has `from __future__ import annotations`.
-        origins = {name: typing.get_origin(hint) for name, hint in hints.items()}
-        optional = {name for name, origin in origins.items() if getattr(origin, "_name", "") == "NotRequired"}
+        optional = {name for name, hint in hints.items() if typing.get_origin(hint) is NotRequired}
         required = kind.__required_keys__ - optional
     codecs = {}
     for name, hint in hints.items():
@@ -193,4 +221,15 @@ def _read_class(kind: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
             codecs[name] = of(hint)
         except UnsupportedAnnotation as unsupported:
             raise UnsupportedAnnotation(f"field {name!r} of {kind.__name__}: {unsupported}") from None
-    return record_codec(kind, codecs, required, UNTYPED_CODEC)
+    names = getattr(sys.modules.get(kind.__module__), "__dict__", {})
+    extra_items = evaluate(_extra_items_of(kind), names)
+    return record_codec(kind, codecs, required, of(extra_items) if _names_a_class(extra_items) else UNTYPED_CODEC)
+
+
+def _extra_items_of(kind: Any) -> Any:
+    """
+    The annotation of the entries that a TypedDict does not declare. Its bases are not in its `__mro__`.
+    """
+    if (own := getattr(kind, "__extra_items__", NoExtraItems)) is not NoExtraItems:
+        return own
+    return next((found for base in getattr(kind, "__orig_bases__", ()) if (found := _extra_items_of(base))), None)

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, NamedTuple, Optional, Protocol
 
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import REST, Sensitive, Serializer
-from sqlqueue._model.arguments.signature import VARIADIC, Signature, signature_of
+from sqlqueue._model.arguments.signature import VARIADIC, Signature
 from sqlqueue._model.arguments.task_payloads import StoredTask, read_task
 from sqlqueue.errors import RegistrationError
 
@@ -183,7 +183,7 @@ class TaskSignature(Signature):
         return None, True
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
-        declared = signature_of(self._function).return_annotation
+        declared = self._inspect().return_annotation
         if self._has_mark(Parameter("result", Parameter.KEYWORD_ONLY, annotation=declared)):
             raise RegistrationError(
                 f"{self._name}: its return annotation has Sensitive, but its library stores and logs a result as plain "

@@ -146,7 +146,7 @@ def _be_child(files: Sequence[int]) -> int:
     # As in a fork by multiprocessing, this runs the hooks by which libraries drop their parent's connections, and waits
     # for threads at the end. `start()` cannot be used, because it would free the pids of other children.
     process: Any = multiprocessing.Process(target=child_process.main, args=(list(sys.path), *files))
-    atexit.register(vars(multiprocessing.util)["_exit_function"])  # newer Pythons leave it to a handler that we cleared
+    atexit.register(vars(multiprocessing.util)["_exit_function"])  # Python leaves it to a handler that we cleared
     code: int = process._bootstrap()  # noqa: SLF001  # see above
     flush_opentelemetry()  # first, because an exit handler shuts down a provider that this child has made
     atexit._run_exitfuncs()  # noqa: SLF001  # `os._exit` skips the handlers that this child has registered

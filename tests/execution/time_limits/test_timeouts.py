@@ -403,7 +403,6 @@ class AtOpcode:
 
     def run(self, handler: Callable[[], Any]) -> Any:
         before = sys.gettrace()
-        sys._getframe().f_trace_opcodes = True  # Python 3.12 reports opcodes only if a frame has asked before `settrace`
         sys.settrace(self._trace)
         try:
             return self._watch.run(handler)
@@ -1006,21 +1005,6 @@ def test_a_handler_is_reported_as_stuck_while_its_timeout_has_to_wait(queue, cap
         stack.enter_context(working(queue))
         line = eventually(lambda: next((text for text in caplog.messages if "is stuck" in text), None))
     assert "Condition.__enter__" in line
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later versions collect only between bytecodes")
-@pytest.mark.parametrize("collecting", [True, False])
-def test_no_garbage_is_collected_while_the_stacks_of_threads_are_read(plain, monkeypatch, collecting):
-    seen, current_frames = [], sys._current_frames
-    monkeypatch.setattr(sys, "_current_frames", lambda: seen.append(gc.isenabled()) or current_frames())
-    if not collecting:
-        gc.disable()
-    try:
-        run(plain, wait_for_ever, timeout=SHORT)
-        assert gc.isenabled() is collecting
-    finally:
-        gc.enable()
-    assert set(seen) == {False}
 
 
 def test_it_waits_for_all_that_a_pool_calls_except_the_driver() -> None:

@@ -437,7 +437,7 @@ def test_a_job_that_somebody_else_holds_by_now_takes_no_effect(
 def after_a_conflict(queue: Queue) -> None:
     """The job has failed once, and its next run locks its row."""
     (delivery,) = queue.claim()
-    delivery.learn(needs_lock=True)
+    delivery.findings = delivery.findings._replace(needs_lock=True)
     queue.release(delivery, error="SerializationFailure")
 
 

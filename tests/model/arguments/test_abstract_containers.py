@@ -133,7 +133,7 @@ def test_a_refused_row_is_not_touched():
 
 @dataclass
 class Node:
-    children: Sequence["Node"] = ()
+    children: Sequence[Node] = ()
 
 
 def test_a_value_that_contains_itself_is_refused():

@@ -1,18 +1,19 @@
 """
-Annotations of newer Python versions: `type` statements (3.12), defaults of type parameters (3.13) and lazy evaluation (3.14).
+Aliases, type parameters, deferred annotations, sentinels and `frozendict`.
 """
 
-import sys
-from datetime import date
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from datetime import date, datetime
 from decimal import Decimal
+from enum import Enum, IntEnum, StrEnum
 from functools import partial
 from textwrap import dedent
-from typing import Annotated, TypeVar
+from typing import Annotated, Any, ReadOnly, TypedDict, TypeVar
 
 import pytest
 from sqlalchemy import Connection
 from sqlalchemy.orm import Session
-from typing_extensions import TypeAliasType
 
 from sqlqueue import ArgumentError, JobContext, OptionError, Queue, RegistrationError, Worker, supplies
 from tests.support.workers import jobs
@@ -21,15 +22,25 @@ pytestmark = pytest.mark.any_database
 
 DAY = date(2030, 1, 2)
 
-# The backport of `type` statements, so that every supported Python tests aliases.
-K, V = TypeVar("K"), TypeVar("V")
-Nested = TypeAliasType("Nested", "int | list[Nested | None]")
-Swapped = TypeAliasType("Swapped", dict[K, V], type_params=(V, K))
-Tree = TypeAliasType("Tree", "V | list[Tree[V] | None]", type_params=(V,))
+type Nested = int | list[Nested | None]
+type Swapped[V, K] = dict[K, V]
+type Tree[V] = V | list[Tree[V] | None]
+
+UNSET = sentinel("UNSET")
 
 
-def needs_python(minor):
-    return pytest.mark.skipif(sys.version_info < (3, minor), reason=f"needs Python 3.{minor}")
+class Color(StrEnum):
+    RED = "red"
+
+
+class Level(IntEnum):
+    HIGH = 1
+
+
+@dataclass
+class Patch:
+    title: str | UNSET = UNSET
+    day: date | UNSET | None = UNSET
 
 
 def define(source, **names):
@@ -58,7 +69,6 @@ def test_values_of_an_alias_come_back(queue, annotation, value):
     assert round_trip(queue, annotation, value) == value
 
 
-@needs_python(12)
 @pytest.mark.parametrize(
     ("source", "value"),
     [
@@ -73,7 +83,7 @@ def test_values_of_an_alias_come_back(queue, annotation, value):
         ("type Deep[X] = X | list[Deep[X]]; T = Deep[date]", [DAY, [DAY]]),
         ("type Quoted[X] = list['X']; T = Quoted[date]", [DAY]),
         ("type Row[*Xs] = tuple[*Xs]; T = Row[int, date]", (1, DAY)),
-        pytest.param("type M[K, V = date] = dict[K, V]; T = M[str]", {"a": DAY}, marks=needs_python(13)),
+        ("type M[K, V = date] = dict[K, V]; T = M[str]", {"a": DAY}),
     ],
 )
 def test_values_of_a_type_statement_come_back(queue, source, value):
@@ -85,7 +95,6 @@ def test_a_recursive_alias_still_checks_values(queue):
         round_trip(queue, Nested, [1, ["two"]])
 
 
-@needs_python(12)
 @pytest.mark.parametrize(
     ("source", "message"),
     [("type T = date | list[T | str]", "look the same in JSON"), ("type L[X] = list[X]; T = L[int, str]", "too many type arguments")],
@@ -97,9 +106,9 @@ def test_an_alias_that_cannot_be_decoded_is_refused(queue, source, message):
 
 @pytest.mark.parametrize("kind", [Session, Connection])
 def test_the_context_and_the_session_may_be_aliases(queue, kind):
-    Context = TypeAliasType("Context", JobContext)
-    Marked = TypeAliasType("Marked", Annotated[V, "a dependency"], type_params=(V,))
-    Db = TypeAliasType("Db", Marked[kind])
+    type Context = JobContext
+    type Marked[V] = Annotated[V, "a dependency"]
+    type Db = Marked[kind]
     seen = []
 
     @queue.job(name="take")
@@ -137,7 +146,6 @@ def handler(context: JobContext, session: Session) -> Nothing:
 """
 
 
-@needs_python(14)
 def test_callables_may_use_names_that_are_imported_only_for_type_checkers(queue):
     from sqlqueue.events import JobProcessed
 
@@ -248,3 +256,117 @@ def test_a_push_by_name_warns_of_arguments_that_the_registered_job_does_not_take
     assert len(jobs(observer, queue)) == 1  # the workers may have newer code
     assert [cause in message and __file__ in message for message in caplog.messages] == ([True] if cause else [])
     assert "s3cret" not in caplog.text
+
+
+def test_a_sentinel_default_stands_for_an_argument_that_is_left_out(queue):
+    received = []
+
+    @queue.job(name="edit", unique=True)
+    def edit(id: int, title: str | UNSET = UNSET, /, day: date | UNSET | None = UNSET, *tags: str, note=UNSET):
+        received.append((id, title, day, tags, note))
+
+    assert edit.bind(1).key == edit.bind(1, UNSET, UNSET, note=UNSET).key
+    for arguments in ((1,), (2, UNSET, DAY, "new"), (3, "UNSET", None)):
+        edit.enqueue_now(*arguments, note=UNSET)
+    queue.drain().assert_all_done()
+    assert received == [(1, UNSET, UNSET, (), UNSET), (2, UNSET, DAY, ("new",), UNSET), (3, "UNSET", None, (), UNSET)]
+
+
+@pytest.mark.parametrize("patch", [Patch(), Patch("title"), Patch(day=None), Patch(day=DAY)])
+def test_a_field_keeps_its_sentinel(queue, patch):
+    assert round_trip(queue, list[Patch], [patch]) == [patch]
+
+
+@pytest.mark.parametrize(("annotation", "value"), [(str | UNSET, UNSET), (list[str | UNSET], [UNSET]), (Patch, Patch(sentinel("OTHER")))])
+def test_a_sentinel_that_is_no_default_is_refused(queue, annotation, value):
+    with pytest.raises(ArgumentError, match="is of type sentinel"):
+        round_trip(queue, annotation, value)
+
+
+class Days(TypedDict):
+    days: Sequence[date]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "expected"),
+    [
+        (dict, frozendict(a=1), {"a": 1}),
+        (dict[str, date] | None, frozendict(a=DAY), {"a": DAY}),
+        (dict[str, Sequence[int]], frozendict(a=(1,)), {"a": [1]}),
+        (Days, frozendict(days=(DAY,)), {"days": [DAY]}),
+        (Any, [frozendict({1: DAY})], [{1: DAY}]),
+        (frozendict[str, date], frozendict(a=DAY), frozendict(a=DAY)),
+    ],
+)
+def test_a_frozendict_is_accepted_as_a_dict(queue, annotation, value, expected):
+    assert repr(round_trip(queue, annotation, value)) == repr(expected)
+
+
+def test_a_frozendict_may_hold_the_arguments_the_headers_or_a_signal(queue):
+    received = []
+
+    @queue.job(name="wait")
+    def wait(context: JobContext, number: int):
+        received[:] = [number, dict(context.headers), context.wait_for("paid")]
+
+    with queue.begin() as session:
+        queue.push_named(session, "wait", frozendict(number=1), headers=frozendict(tenant="north"))
+        queue.signal(session, "paid", frozendict(patch=Patch("title")))
+    queue.drain().assert_all_done()
+    assert received == [1, {"tenant": "north"}, {"patch": {"title": "title"}}]
+
+
+def variables[Bounded: Color, Either: (Color, Level), Record: Patch | None, Day: date, Items: Sequence[int], Key: Hashable](): ...
+
+
+Bounded, Either, Record, Day, Items, Key = variables.__type_params__
+
+
+class Palette(TypedDict, extra_items=ReadOnly[Color]):
+    name: str
+
+
+class DerivedPalette(Palette): ...
+
+
+class Calendar(TypedDict, extra_items=date): ...
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Bounded, Color.RED),
+        (dict[Bounded, list[Bounded]], {Color.RED: [Color.RED]}),
+        (TypeVar("Quoted", bound="Color"), Color.RED),
+        (Either, Level.HIGH),
+        (Record, Patch("title")),
+        (Palette, {"name": "red", "wall": Color.RED}),
+        (DerivedPalette | None, {"name": "red", "wall": Color.RED}),
+        # These need no annotation, and keep their own types.
+        (Day, datetime(2030, 1, 2, 3)),
+        (Items, (1, 2)),
+        (Key, "text"),
+        (Calendar, {"first": DAY}),
+    ],
+)
+def test_a_type_variable_and_extra_items_give_the_handler_their_type(queue, annotation, value):
+    assert repr(round_trip(queue, annotation, value)) == repr(value)
+
+
+def test_a_job_that_was_stored_without_its_annotation_gets_the_enum(queue, engine):
+    received = []
+    queue.job(lambda color, palette: None, name="paint").enqueue_now(Color.RED, {"name": "a", "wall": Color.RED})
+    with Queue(engine) as later:
+
+        @later.job(name="paint")
+        def paint[T: Color](color: T, palette: Palette):
+            received.extend((color, palette["wall"]))
+
+        later.drain().assert_all_done()
+    assert [type(color) for color in received] == [Color, Color]
+
+
+@pytest.mark.parametrize("annotation", [Enum, TypeVar("AnyEnum", bound=StrEnum)])
+def test_an_enum_without_members_is_refused(queue, annotation):
+    with pytest.raises(RegistrationError, match="has no members"):
+        round_trip(queue, annotation, Color.RED)

@@ -55,7 +55,7 @@ class Mode(enum.StrEnum):
     FAST = "fast"
 
 
-class Right(enum.Flag, boundary=enum.STRICT):  # not the default on Python 3.11.2
+class Right(enum.Flag):
     READ = 1
     WRITE = 2
 
@@ -226,11 +226,11 @@ class MyDatetime(datetime): ...
 UserId = NewType("UserId", int)
 OrderId = NewType("OrderId", uuid.UUID)
 T = TypeVar("T")
-Alias = typing_extensions.TypeAliasType("Alias", "int | str")
-Deep = typing_extensions.TypeAliasType("Deep", "int | list[Deep]")
-ItemId = typing_extensions.TypeAliasType("ItemId", uuid.UUID)
+type Alias = "int | str"
+type Deep = "int | list[Deep]"
+type ItemId = uuid.UUID
 Recursive = "int | list[Recursive]"
-Many = typing_extensions.TypeAliasType("Many", list[T], type_params=(T,))
+type Many[X] = list[X]
 
 
 def signature_of(function: Callable[..., Any]) -> Signature:
@@ -540,7 +540,6 @@ def test_annotations_that_cannot_travel_are_refused_at_once(annotation: Any, mes
     assert message in str(caught.value)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="`type` and `def job[T]` came with Python 3.12")
 def test_type_statements_and_type_parameters_are_understood() -> None:
     source: dict[str, Any] = {}
     exec("import uuid\ntype Id = uuid.UUID | None\ndef job[T](x: Id, y: 'list[T]'): ...", source)

@@ -36,7 +36,7 @@ class Color(enum.StrEnum):
     RED = "red"
 
 
-class OldColor(str, enum.Enum):  # noqa: UP042  # as it was written before Python 3.11
+class OldColor(str, enum.Enum):  # noqa: UP042  # much code still has this form
     RED = "red"
 
 

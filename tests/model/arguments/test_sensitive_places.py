@@ -14,7 +14,7 @@ import pytest
 from sqlqueue import ArgumentError, Queue, RegistrationError
 from tests.support.encryption import dump, key
 
-pytestmark = [pytest.mark.any_database, pytest.mark.skipif(sys.version_info < (3, 13), reason="the syntax of type parameters")]
+pytestmark = pytest.mark.any_database
 
 PRELUDE = """
 from dataclasses import InitVar, dataclass, field

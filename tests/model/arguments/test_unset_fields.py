@@ -5,14 +5,14 @@ The fields of a pydantic model that the caller did not set are still unset in th
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypeAliasType
 from uuid import UUID, uuid4
 
 import pydantic
 import pytest
 from pydantic import BaseModel, Field, RootModel, create_model, field_serializer, model_serializer, model_validator
 from sqlmodel import SQLModel
-from typing_extensions import TypeAliasType, TypedDict
+from typing_extensions import TypedDict
 
 from sqlqueue import ArgumentError, Release, Sensitive, batch, chain
 from tests.support.steps import post, send, start

@@ -57,7 +57,7 @@ def recursive(number):
 
 
 def misspelled(number):
-    return numbr  # noqa: F821  # newer Pythons suggest a name
+    return numbr  # noqa: F821  # Python suggests a name
 
 
 @pytest.mark.parametrize("fail", [with_cause, with_context, without_context, in_a_cycle, in_groups, recursive, misspelled])

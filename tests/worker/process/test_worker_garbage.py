@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.any_database, pytest.mark.integration, pytest.mark.no_
 
 
 def is_frozen() -> bool:
-    """Whether the collector skips this module. `get_freeze_count` cannot tell: on Python 3.12 it is hardly ever 0."""
+    """Whether the collector skips this module."""
     return not any(one is is_frozen for one in gc.get_objects())
 
 
@@ -45,16 +45,10 @@ def frozen(queue: Queue, thawed: None) -> list[bool]:
 
 def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[bool]) -> None:
     enabled, thresholds = gc.isenabled(), gc.get_threshold()
-    gc.collect()  # Python 3.12 then has frozen objects, as at its start
+    gc.collect()
     work_off_in_threads(queue)
     assert frozen == [True]
     assert (is_frozen(), gc.isenabled(), gc.get_threshold()) == (False, enabled, thresholds)
-
-
-def test_the_immortal_objects_of_python_3_12_do_not_count_as_frozen_by_the_application(queue, frozen, monkeypatch) -> None:
-    monkeypatch.setattr(gc, "get_freeze_count", lambda: 375)
-    work_off_in_threads(queue)
-    assert frozen == [True]
 
 
 def test_what_an_application_has_frozen_stays_frozen(queue: Queue) -> None:

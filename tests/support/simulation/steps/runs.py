@@ -76,7 +76,7 @@ class Run:
             return
         # A branch acts only on its own outcomes, and on those from before the block.
         copies = [dict(outcomes) for _ in block.branches]
-        branches = map(self._follow_after_pool, block.branches, copies)
+        branches = map(self._follow_after_pool, block.branches, copies, strict=True)
         if block.form == "TaskGroup":
             async with asyncio.TaskGroup() as group:
                 for branch in branches:
