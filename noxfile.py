@@ -4,8 +4,8 @@ What a contributor types, and the same in CI:
     nox                                 the core and the four defining uses, on SQLite; arguments after -- go to pytest
     nox -s integration                  the other tests, on every server that is found
     nox -s tests-postgresql             both kinds on one database, required (tests-sqlite, tests-mysql, tests-mariadb)
-    nox -s compatibility                programs and databases of the released commits, on today's code
-    nox -s lint types schemas lowest    the rest of the gate, with `wheel`, `docs` and `chaos`
+    nox -s compatibility                the last release's programs and each release's data, on today's code
+    nox -s lint types schemas docs      the rest of the gate, with `wheel`, `git-url` and `chaos`
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
     nox -s release                      the verdict on a commit; `nox -s cases` repeats one part, and `-- --lf` only its failed tests
@@ -28,30 +28,12 @@ from pathlib import Path
 
 import nox
 
-nox.needs_version = ">=2024.10.9"
 nox.options.default_venv_backend = "uv|venv"  # uv where it is installed: an environment in seconds
 nox.options.reuse_existing_virtualenvs = True
 nox.options.sessions = ["tests"]
 
 DATABASES = ("sqlite", "postgresql", "mysql", "mariadb")
 PYPROJECT = nox.project.load_toml("pyproject.toml")
-SMOKE = [
-    "tests/producer/test_push.py",
-    "tests/producer/test_push_async.py",
-    "tests/consumer/test_claim.py",
-    "tests/worker/test_worker.py",
-    "tests/migrations",
-    "tests/model/arguments/test_encryption.py",
-    "tests/tasks",
-    "tests/telemetry/test_sentry.py::test_a_trace_has_no_parameters_of_a_push",
-    "tests/processes/test_celery_pool.py",
-    "tests/processes/test_celery_command.py",
-]
-RELAY_SMOKE = (
-    "tests/relay",
-    "-k",
-    "arrive_unchanged or around_a_refused or tls_checks or user_without or two_streams or close_the_channel or queue_url or line_break",
-)
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not release_only and not explore and not compatibility"
 BEFORE_A_RELEASE = "not chaos and not explore"
@@ -59,11 +41,10 @@ HARNESS = ("python", "-m", "tests.chaos.harness")
 MEMORY_TESTS = "tests/worker/process/test_memory.py"
 GALERA_TESTS = "tests/chaos/test_galera.py"
 CONSTRAINTS = "tests/constraints.txt"
-LOWEST_CONSTRAINTS = "tests/constraints-lowest.txt"
 
-VERSIONS = {"oldest": ("3.11", "13", "8.0.21"), "middle": ("3.12", "16", "8.4"), "newest": ("3.15", "18", "9")}
-"""The versions of Python, PostgreSQL and MySQL."""
-PYTHONS = nox.project.python_versions(PYPROJECT)
+PYTHON = Path(".python-version").read_text().strip()
+VERSIONS = {"oldest": ("13", "8.0.21"), "middle": ("16", "8.4"), "newest": ("18", "9")}
+"""The versions of PostgreSQL and MySQL."""
 STORMS = {
     "sqlite": "--database sqlite --seed 218700395",
     "postgresql": "--database postgresql --seed 1217",
@@ -147,11 +128,21 @@ def compatibility(session: nox.Session) -> None:
 @nox.session(reuse_venv=False)
 def wheel(session: nox.Session) -> None:
     """The four defining uses from a wheel that is built from the source distribution, with no extras but the drivers."""
-    install_pinned(session, *requirements_of("build"), "pytest", "pytest-asyncio")
+    install_pinned(session, *requirements_of("build"))
     with tempfile.TemporaryDirectory() as folder:
         session.run("python", "-m", "build", "--no-isolation", "--outdir", folder)
         [built] = Path(folder).glob("*.whl")
-        install_pinned(session, f"{built}[postgresql,mysql]")
+        run_defining_uses(session, f"{built}[postgresql,mysql]")
+
+
+@nox.session(name="git-url", reuse_venv=False, venv_backend="venv")
+def git_url(session: nox.Session) -> None:
+    """The four defining uses from the last commit, which pip installs by its git URL, as the manual shows it."""
+    run_defining_uses(session, f"sqlqueue-outbox[postgresql,mysql] @ git+file://localhost{Path.cwd().as_posix()}")
+
+
+def run_defining_uses(session: nox.Session, requirement: str) -> None:
+    install_pinned(session, requirement, "pytest", "pytest-asyncio")
     run_pytest(session, "tests/acceptance/test_defining_uses.py", SQLQUEUE_TEST_ROTATION=None, SQLQUEUE_TEST_REUSE="0")
 
 
@@ -211,48 +202,19 @@ def docs(session: nox.Session) -> None:
     session.run("mkdocs", *(session.posargs or ["build"]), env={"NO_MKDOCS_2_WARNING": "1"})
 
 
-def lowest_versions(session: nox.Session) -> list[str]:
-    """Every direct dependency of pyproject.toml, pinned to its minimum version."""
-    extras = PYPROJECT["project"]["optional-dependencies"]
-    names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq", "sentry")
-    clients = [client for name in names for client in extras[name]]
-    wanted = [one for one in PYPROJECT["project"]["dependencies"] if "win32" not in one] + clients
-    pins = [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)(?:,<[\w.]+)?$", r"\1==\2", requirement) for requirement in wanted]
-    if loose := [pin for pin in pins if "==" not in pin]:
-        session.error(f"a dependency needs one floor, NAME>=VERSION: {', '.join(loose)}")
-    # The lowest click needs an old Flask, which fails with Werkzeug 3 but does not declare that.
-    return [*pins, "werkzeug<3"]
-
-
-@nox.session
-def lowest(session: nox.Session) -> None:
-    """Does it work at all with the lowest versions that pyproject.toml admits? A part of the suite, on SQLite."""
-    session.install("--constraint", LOWEST_CONSTRAINTS, "-e", ".[all]", *lowest_versions(session), *requirements_of("test"))
-    # Old releases may use what a newer Python deprecates; that is not ours to fix.
-    lenient = ("-W", "ignore::DeprecationWarning")
-    if has_paths(session):
-        run_pytest(session, *lenient, SQLQUEUE_TEST_DATABASES="sqlite")
-    else:
-        run_pytest(session, *lenient, "-m", f"not slow and {REGULAR}", *SMOKE, SQLQUEUE_TEST_DATABASES="sqlite")
-        run_pytest(session, *lenient, *RELAY_SMOKE, SQLQUEUE_TEST_DATABASES="sqlite")
-
-
 @nox.session
 def pin(session: nox.Session) -> None:
-    """Pin the newest dependencies of the tests, for all Pythons and systems. With `-- --no-upgrade`, only the missing ones."""
+    """Pin the newest dependencies of the tests, for all systems. With `-- --no-upgrade`, only the missing ones."""
     session.install("uv")
     upgrade = session.posargs or ["--upgrade"]
-    command = ["uv", "pip", "compile", "pyproject.toml", "--all-extras", "--universal", "--python-version=3.11", *upgrade]
+    command = ["uv", "pip", "compile", "pyproject.toml", "--all-extras", "--universal", f"--python-version={PYTHON}", *upgrade]
     command += ["--quiet", "--no-annotate", "--custom-compile-command=nox -s pin"]
     session.run(*command, *(f"--group={group}" for group in PYPROJECT["dependency-groups"]), f"--output-file={CONSTRAINTS}")
-    floors = Path(session.create_tmp(), "floors.txt")
-    floors.write_text("\n".join(lowest_versions(session)))
-    session.run(*command, str(floors), "--group=test", f"--output-file={LOWEST_CONSTRAINTS}")
 
 
 @nox.session
 def coverage(session: nox.Session) -> None:
-    """The lines and functions that the tests of `tests` and `integration` reach. Python 3.12 and newer measure it much faster."""
+    """The lines and functions that the tests of `tests` and `integration` reach."""
     install(session, "test", "coverage")
     session.run("coverage", "erase")
     # The report is written even after a failure, as measuring slows down the tests that have a time limit.
@@ -284,9 +246,8 @@ def chaos(session: nox.Session) -> None:
 @nox.session(venv_backend="none")
 def release(session: nox.Session) -> None:
     """Whether this commit may be released. The summary lists each part under the name that repeats it, with its time."""
-    parts = ["lint", "types", "schemas", "docs", "workflows", "lowest", "wheel", "dist", "cases", "simulations", "bad-days", "sqs"]
-    parts += ["versions(oldest)", "versions(newest)", "newer-mariadb"]
-    parts += [f"readme({python})" for python in PYTHONS[1:-1]]  # `versions` runs the core on the oldest and the newest
+    parts = ["lint", "types", "schemas", "docs", "workflows", "wheel", "git-url", "dist", "cases", "simulations", "bad-days", "sqs"]
+    parts += ["readme", "versions(oldest)", "versions(newest)", "newer-mariadb", "older-sqlite"]
     parts += [f"storm({name})" for name in STORMS]
     parts += [f"outages({database})" for database in OUTAGE_DATABASES]
     parts += ["galera", "memory(sqlite)", "memory(postgresql)", "windows"]
@@ -343,11 +304,9 @@ def workflows(session: nox.Session) -> None:
 
 
 @nox.session(venv_backend="none")
-@nox.parametrize("version", PYTHONS, ids=PYTHONS)
-def readme(session: nox.Session, version: str) -> None:
-    """The README's two commands, which test the core, with this Python from conda-forge."""
-    skip_without_micromamba(session)
-    session.run(".ci/readme", version, *session.posargs)
+def readme(session: nox.Session) -> None:
+    """The README's two commands, which test the core, as an ordinary user."""
+    session.run(".ci/readme", *session.posargs)
 
 
 @contextmanager
@@ -366,10 +325,10 @@ def run_on_other_versions(session: nox.Session, databases: list[str], prefixes: 
     run_pytest(session, "-m", f"every_version and {REGULAR}", *IN_PARALLEL, **environment)
 
 
-@nox.session(venv_backend="micromamba|none")
-@nox.parametrize(("python", "postgresql", "mysql"), list(VERSIONS.values()), ids=list(VERSIONS))
+@nox.session
+@nox.parametrize(("postgresql", "mysql"), list(VERSIONS.values()), ids=list(VERSIONS))
 def versions(session: nox.Session, postgresql: str, mysql: str) -> None:
-    """The core and the races with Python, SQLite, PostgreSQL and MySQL from conda-forge."""
+    """The core and the races with PostgreSQL and MySQL from conda-forge."""
     skip_without_micromamba(session)
     install(session, "test")
     with server_folder() as folder:
@@ -377,7 +336,7 @@ def versions(session: nox.Session, postgresql: str, mysql: str) -> None:
         packages = {f"{folder}/postgresql": f"postgresql={postgresql}", f"{folder}/mysql": f"mysql-server={mysql}"}
         for prefix, package in packages.items():
             create_from_conda_forge(session, prefix, package)
-        run_on_other_versions(session, ["sqlite", "postgresql", "mysql"], list(packages))
+        run_on_other_versions(session, ["postgresql", "mysql"], list(packages))
 
 
 def skip_without_apt(session: nox.Session) -> None:
@@ -393,6 +352,17 @@ def newer_mariadb(session: nox.Session) -> None:
     with server_folder() as folder:
         session.run(".ci/mariadb", folder, external=True)
         run_on_other_versions(session, ["mariadb"], [folder])
+
+
+@nox.session(name="older-sqlite", python=PYTHON, venv_backend="micromamba|none")
+def older_sqlite(session: nox.Session) -> None:
+    """The core and the races on Debian's SQLite, in place of the newer one that conda-forge's Python brings."""
+    skip_without_apt(session)
+    skip_without_micromamba(session)
+    install(session, "test")
+    [library] = Path("/usr/lib").glob("*/libsqlite3.so.0")
+    session.env["LD_PRELOAD"] = str(library)
+    run_on_other_versions(session, ["sqlite"], [])
 
 
 @nox.session
@@ -460,5 +430,8 @@ def windows(session: nox.Session) -> None:
     skip_without_micromamba(session)
     if platform.machine() != "x86_64":
         session.skip("needs x86-64")
+    search = ("micromamba", "search", "--override-channels", "--channel=conda-forge", "--platform=win-64", f"python={PYTHON}")
+    if "No entries matching" in str(session.run(*search, external=True, silent=True, success_codes=(0, 1))):
+        session.skip(f"conda-forge has no Python {PYTHON} for Windows")
     install_pinned(session, "-e", ".[postgresql]")
     session.run("python", "-m", "tests.support.with_postgresql", ".ci/windows", *session.posargs)

@@ -18,7 +18,6 @@ SQLALCHEMY = "sqlalchemy[asyncio]"  # for the business row
 class Environment:
     name: str
     requirements: tuple[str, ...]
-    least_python: tuple[int, int] = (3, 11)
 
 
 ENVIRONMENTS = {
@@ -28,7 +27,7 @@ ENVIRONMENTS = {
         Environment("celery", ("celery[redis]", "psycopg[binary]", SQLALCHEMY)),
         Environment("procrastinate", ("procrastinate", "psycopg[binary]", SQLALCHEMY)),
         Environment("pgqueuer", ("pgqueuer[asyncpg]", "asyncpg", "uvloop", SQLALCHEMY)),
-        Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop", SQLALCHEMY), (3, 12)),
+        Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop", SQLALCHEMY)),
         Environment("dbos", ("dbos", SQLALCHEMY)),
         Environment("huey", ("huey", SQLALCHEMY)),
     )
@@ -51,7 +50,7 @@ def python_of(name: str) -> Path:
     if complete.exists() and tuple(complete.read_text().splitlines()) == environment.requirements:
         return python
     shutil.rmtree(folder, ignore_errors=True)
-    run([str(interpreter(environment.least_python)), "-m", "venv", str(folder)])
+    run([sys.executable, "-m", "venv", str(folder)])
     run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *environment.requirements])
     complete.write_text("\n".join(environment.requirements))
     return python
@@ -88,20 +87,6 @@ def source_of(commit: str) -> Path:
 def version_of(name: str) -> str:
     code = f"from importlib.metadata import version; print(version({name!r}))"
     return run([str(HOME / name / "bin" / "python"), "-c", code]).strip()
-
-
-def interpreter(least: tuple[int, int]) -> Path:
-    """This Python if it is new enough, or another one of this machine."""
-    if sys.version_info[:2] >= least:
-        return Path(sys.executable)
-    minors = range(least[1], 20)
-    found = [Path(path) for minor in minors if (path := shutil.which(f"python3.{minor}"))]
-    found += [path for minor in minors for path in sorted(Path.home().glob(f".pyenv/versions/3.{minor}.*/bin/python"))]
-    for candidate in found:
-        code = f"import sys; sys.exit(sys.version_info < {least})"
-        if subprocess.run([str(candidate), "-c", code], capture_output=True, check=False).returncode == 0:
-            return candidate
-    raise CannotInstall(f"needs Python {least[0]}.{least[1]}")
 
 
 def run(command: list[str]) -> str:

@@ -35,7 +35,7 @@ jobs:
       - &checkout
         uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the tests run the released commits
+          fetch-depth: 0 # the tests run the last release
       - run: .ci/run
 
   windows:
@@ -49,9 +49,12 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.15"
+          python-version-file: .python-version
       - run: python -m venv .venv && .venv\Scripts\pip install -q . nox uv && .venv\Scripts\sqlqueue demo
       - run: .venv\Scripts\nox
+      - run: .nox\tests\Scripts\pytest -m windows tests\acceptance tests\cli
+        env:
+          SQLQUEUE_TEST_DATABASES: sqlite
 
   # `explore` each week, and either session on request.
   long:

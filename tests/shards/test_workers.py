@@ -5,10 +5,8 @@ Workers and the testing kit serve all shards, and one that is down stops no othe
 from __future__ import annotations
 
 import asyncio
-import gc
 import os
 import signal
-import sys
 import threading
 from contextlib import ExitStack, asynccontextmanager, closing
 
@@ -118,9 +116,8 @@ def test_two_signals_return_the_running_jobs_of_all_shards(queue):
     assert [queue.shard(name).size("default") for name in queue.shards] == [1, 1]
 
 
-def test_sigusr1_shows_the_running_jobs_of_all_shards(queue, caplog, monkeypatch):
-    both_run, could_collect, current_frames = threading.Barrier(2), [], sys._current_frames
-    monkeypatch.setattr(sys, "_current_frames", lambda: could_collect.append(gc.isenabled()) or current_frames())
+def test_sigusr1_shows_the_running_jobs_of_all_shards(queue, caplog):
+    both_run = threading.Barrier(2)
 
     @queue.job(name="wait", max_attempts=1)
     def wait():
@@ -132,8 +129,6 @@ def test_sigusr1_shows_the_running_jobs_of_all_shards(queue, caplog, monkeypatch
     worker = Worker(queue, stop_when_empty=True)
     assert (worker.run(), worker.summary.counts["done"]) == (0, 2)
     assert ["wait (" in message for message in caplog.messages if "has been running for" in message] == [True, True]
-    if sys.version_info < (3, 12):
-        assert could_collect == [False, False], "a garbage collection in that call can deadlock the interpreter"
 
 
 @pytest.mark.parametrize("on_this_loop", [True, False])
