@@ -10,7 +10,7 @@ These marks are added here, and CONTRIBUTING.md says which command runs them:
     integration    The test is `slow`, or uses a database server or one of `INTEGRATION_FIXTURES`. Other expensive tests set it themselves.
     slow           A test that is marked `explore` by hand. Other slow tests set it themselves.
     core           A test of the folders in `levels.CORE` that is not `integration`.
-    every_version  A test of those folders, or one about locks or races.
+    every_version  A test of `levels.ON_EVERY_VERSION`, or one about locks or races.
     release_only   A case that `sampled` or SQLQUEUE_TEST_ROTATION leaves out.
     explore        A repetition of an `any_database` test on a further database.
 
@@ -36,7 +36,7 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import NOT_IN_GATE, cases_in_part, is_in_core, is_simulation, out_of_rotation, stays_on_every_server
+from tests.support.levels import NOT_IN_GATE, cases_in_part, is_in_core, is_simulation, out_of_rotation, runs_on_every_version
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -110,7 +110,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None  # xdist reads it
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = os.process_cpu_count() or 1
     # Outside the core, tests wait for a server, a lock or a process half of the time.
     processes = cores if config.getoption("markexpr") == "core" else 2 * cores
     return min(processes, 8)  # each process may start servers of its own
@@ -172,7 +172,8 @@ def leave_to_release(items: list[pytest.Item]) -> None:
     for item in left_out(items):
         item.add_marker(pytest.mark.release_only)
     if rotation := os.environ.get("SQLQUEUE_TEST_ROTATION"):
-        candidates = {item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & NOT_IN_GATE}
+        fixed = NOT_IN_GATE | {"core"}  # the core always runs on SQLite, so its tests get a server too
+        candidates = {item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & fixed}
         for node_id in out_of_rotation(candidates, int(rotation)):
             candidates[node_id].add_marker(pytest.mark.release_only)
 
@@ -211,7 +212,7 @@ def pytest_itemcollected(item: pytest.Function) -> None:
         item.add_marker(pytest.mark.integration)
     elif is_in_core(item.nodeid) and not marks & NOT_FAST:
         item.add_marker(pytest.mark.core)
-    if is_in_core(item.nodeid) or stays_on_every_server(item.nodeid.partition("[")[0]):
+    if runs_on_every_version(item.nodeid.partition("[")[0]):
         item.add_marker(pytest.mark.every_version)
     if os.name != "posix" and "windows" not in marks and marks_of(item) & NOT_FAST:
         item.add_marker(pytest.mark.skip(reason="the tests of processes and servers need a POSIX system"))

@@ -19,6 +19,7 @@ FOUND = {
 
 
 @pytest.mark.slow
+@pytest.mark.release_only
 def test_the_seeds_that_have_found_a_fault_find_none(simulate, server):
     for kind, seeds in FOUND[server.name].items():
         for seed in seeds:

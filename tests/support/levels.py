@@ -1,5 +1,5 @@
 """
-Which cases run at which level: `nox` runs the core, the gate gives most tests one server in rotation, a release runs all fixed cases,
+Which cases run at which level: `nox` runs the core, the gate gives most tests one database in rotation, a release runs all fixed cases,
 and `explore` the rest.
 """
 
@@ -28,16 +28,15 @@ ON_EVERY_SERVER = (
     "*_cursor.py",
     "worker/pipeline/test_worker_leases.py",
     "acceptance/test_workers.py",
-    "simulation/test_simulation.py",
-    "simulation/test_permits.py",
-    "simulation/test_found_seeds.py",
     "producer/test_push_transactions.py",
     "database/test_dialects.py",
     "database/test_tables.py",
-    "costs/*",
     "statements/*",
 )
 """The files about claims, settlements, racing workers and the SQL that differs."""
+
+ON_EVERY_VERSION = (*CORE, "simulation/test_simulation.py", "simulation/test_permits.py", "costs/*")
+"""Before a release, these run on other versions of the databases, as do those that stay on every server."""
 
 LOCK_OR_RACE = re.compile(r"_((dead|un)?lock(s|ed|ing)?|races?|racing)(_|\b)")
 """A file or a test with one of these words in its name stays on every server too."""
@@ -60,18 +59,21 @@ def stays_on_every_server(test):
     return is_among(test.partition("::")[0], ON_EVERY_SERVER) or LOCK_OR_RACE.search(test) is not None
 
 
+def runs_on_every_version(test):
+    return is_among(test.partition("::")[0], ON_EVERY_VERSION) or stays_on_every_server(test)
+
+
 def number_of(name):
     """Unlike `hash`, it is the same in every process."""
     return zlib.crc32(name.encode())
 
 
 def out_of_rotation(node_ids, rotation):
-    """Of the cases that differ only in their server, all but one. Any three consecutive rotations run every case."""
+    """Of the cases that differ only in their database, all but one. Any four consecutive rotations run every case."""
     alike = defaultdict(list)
     for node_id in sorted(node_ids):
         test, _, parameters = node_id.partition("[")
-        database = DATABASE.search(parameters)
-        if database and database[0] != "sqlite" and not stays_on_every_server(test):
+        if DATABASE.search(parameters) and not stays_on_every_server(test):
             alike[test + DATABASE.sub("", parameters, count=1)].append(node_id)
     waiting = set()
     for name, cases in alike.items():

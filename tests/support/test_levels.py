@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import ALL_BUT_SLOW, CORE, ON_EVERY_SERVER, cases_in_part, is_among, out_of_rotation
+from tests.support.levels import ALL_BUT_SLOW, ON_EVERY_SERVER, ON_EVERY_VERSION, cases_in_part, is_among, out_of_rotation
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -16,13 +16,12 @@ def cases_of(test, databases=NAMES):
 
 
 @pytest.mark.parametrize("databases", [NAMES, ("sqlite", "mysql", "mariadb"), ("sqlite", "postgresql")])
-def test_a_rotation_has_sqlite_and_one_server_for_each_case_and_three_rotations_have_everything(databases):
+def test_a_rotation_has_one_database_for_each_case_and_four_rotations_have_everything(databases):
     test = "admin/failed/test_failed.py::test_a_blocked_clock_leaves_traces"
     cases = cases_of(test, databases)
-    rotations = [cases - out_of_rotation(cases, rotation) for rotation in (7, 8, 9)]
+    rotations = [cases - out_of_rotation(cases, rotation) for rotation in (7, 8, 9, 10)]
     for running in rotations:
-        assert running >= cases_of(test, ["sqlite"])
-        assert list(Counter(case.rpartition("-")[2] for case in running).values()) == [2] * 20
+        assert list(Counter(case.rpartition("-")[2] for case in running).values()) == [1] * 20
     assert set.union(*rotations) == cases
 
 
@@ -54,7 +53,7 @@ def test_a_new_test_moves_no_other_case_to_another_part():
 
 def test_every_pattern_names_a_file():
     files = [path.relative_to(ROOT).as_posix() for path in (ROOT / "tests").rglob("test_*.py")]
-    assert [pattern for pattern in CORE + ON_EVERY_SERVER if not any(is_among(file, (pattern,)) for file in files)] == []
+    assert [pattern for pattern in ON_EVERY_VERSION + ON_EVERY_SERVER if not any(is_among(file, (pattern,)) for file in files)] == []
 
 
 LEAKING = """
