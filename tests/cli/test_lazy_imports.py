@@ -36,7 +36,7 @@ lazy from orders import Receipt
 
 type Paper = Receipt | None
 
-@queue.job(name="mail", middleware=[lambda context, call_next: call_next()])
+@queue.job(name="mail", sensitive=("receipt",), keep=60, middleware=[lambda context, call_next: call_next()])
 def mail(context: JobContext, session: Session, receipt: {annotation}):
     print("mailed", receipt, isinstance(session, Session), context.name)
 """
@@ -82,7 +82,7 @@ def test_a_queue_that_is_imported_lazily_is_found(run, app):
 
 
 def test_a_lazy_import_of_the_queue_that_fails_is_named(run):
-    assert "No module named 'shop'" in run(*program(), "status", "--app", "service", service="lazy from shop import queue").stderr
+    assert "there is no module shop" in run(*program(), "status", "--app", "service", service="lazy from shop import queue").stderr
 
 
 def test_a_module_with_a_queue_of_its_own_resolves_no_lazy_import(run):
