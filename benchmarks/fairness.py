@@ -7,7 +7,6 @@ One worker with ten slots, and a new database for each scenario. Without `--publ
 from __future__ import annotations
 
 import argparse
-import logging
 import os
 import sys
 import threading
@@ -18,10 +17,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
-from alembic.migration import MigrationContext
-from alembic.operations import Operations
 
-from sqlqueue import Worker, migrations
+from sqlqueue import Worker
 
 from .sections import medians, parse_arguments
 from .servers import BenchServers
@@ -128,16 +125,6 @@ def drain(bench: Bench, rates: Rates, name: str, keys: int, delayed: int = 0, *,
         yield Figure(f"share of the rate of `{goal[0]}`", rates[name] / rates[goal[0]], least=goal[1])
 
 
-def without_the_index(bench: Bench) -> Bench:
-    """On version 2 of the tables."""
-    with bench.engine.connect() as connection:
-        context = MigrationContext.configure(connection)
-        with context.begin_transaction():
-            migrations.downgrade(Operations(context), 3, after=2)
-        connection.commit()
-    return bench
-
-
 def weighted(bench: Bench) -> Iterator[Figure]:
     ran: list[str] = []
 
@@ -155,8 +142,7 @@ SCENARIOS: dict[str, Callable[[Bench, Rates], Iterator[Figure]]] = {
     "behind-1": lambda bench, rates: newcomer(bench, 1),
     "behind-10": lambda bench, rates: newcomer(bench, 10),
     "behind-10-of-100k": lambda bench, rates: newcomer(bench, 10, KEYS + DELAYED_KEYS - 10),
-    "version-2": lambda bench, rates: drain(without_the_index(bench), rates, "version-2", 0),
-    "plain": lambda bench, rates: drain(bench, rates, "plain", 0, goal=("version-2", 0)),
+    "plain": lambda bench, rates: drain(bench, rates, "plain", 0),
     "1k-keys": lambda bench, rates: drain(bench, rates, "1k-keys", KEYS, goal=("plain", 0.6)),
     "100k-keys": lambda bench, rates: drain(bench, rates, "100k-keys", KEYS, DELAYED_KEYS, goal=("1k-keys", 0.5)),
     "weighted": lambda bench, rates: weighted(bench),
@@ -171,7 +157,6 @@ def main() -> int:
     asked = parse_arguments(parser)
     if unknown := set(asked.scenarios) - set(SCENARIOS):
         parser.error(f"unknown scenario: {', '.join(sorted(unknown))}")
-    logging.disable(logging.WARNING)  # the reminder to migrate
     goals: dict[tuple[str, str], Figure] = {}
     with medians("fairness", asked) as found:
         for database in asked.database or DATABASES:

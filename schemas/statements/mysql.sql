@@ -557,8 +557,6 @@ WHERE (
 ORDER BY sqlqueue_jobs.id
 LIMIT :count;
 
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
-
 -- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
@@ -607,8 +605,6 @@ FROM JSON_TABLE(
 
 -- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
 
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
-
 -- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
@@ -652,8 +648,6 @@ WHERE sqlqueue_keys.`key` > :after AND sqlqueue_keys.`key` <= :last
     AND length(sqlqueue_keys.`key`) = length(:prefix) + :length_1
 ORDER BY sqlqueue_keys.`key`
 LIMIT :count;
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
 
@@ -721,8 +715,6 @@ SET autocommit = 0;
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
 -- as in «Limit»: SELECT sqlqueue_keys.`key`, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
 

@@ -717,8 +717,6 @@ WHERE (
 ORDER BY sqlqueue_jobs.id
 LIMIT :count::INTEGER;
 
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1::VARCHAR;
-
 -- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
 
 INSERT INTO sqlqueue_controls (name, value, created_at)
@@ -760,8 +758,6 @@ WHERE sqlqueue_controls.name = ANY (
 
 -- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
 
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1::VARCHAR;
-
 -- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
 
 -- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name::VARCHAR, ...
@@ -800,8 +796,6 @@ WHERE sqlqueue_keys.key > :after::VARCHAR AND sqlqueue_keys.key <= :last::VARCHA
     AND length(sqlqueue_keys.key) = length(:prefix::VARCHAR) + :length_1::INTEGER
 ORDER BY sqlqueue_keys.key
 LIMIT :count::INTEGER;
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1::VARCHAR;
 
 -- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
 
@@ -857,8 +851,6 @@ COMMIT;
 -- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
 
 -- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by FROM ...
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1::VARCHAR;
 
 -- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
 

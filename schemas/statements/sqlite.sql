@@ -590,8 +590,6 @@ WHERE (
 ORDER BY sqlqueue_jobs.id
 LIMIT :count OFFSET :param_1;
 
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
-
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
@@ -631,8 +629,6 @@ DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
 -- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -679,8 +675,6 @@ WHERE sqlqueue_keys."key" > :after AND sqlqueue_keys."key" <= :last
     AND length(sqlqueue_keys."key") = length(:prefix) + :length_1
 ORDER BY sqlqueue_keys."key"
 LIMIT :count OFFSET :param_1;
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -743,8 +737,6 @@ DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
 -- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
-
-SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 

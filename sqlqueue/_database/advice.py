@@ -4,12 +4,24 @@ What to tell an operator about an error of the database.
 
 from __future__ import annotations
 
+from sqlalchemy.exc import StatementError
+
 from sqlqueue.errors import UnusableDatabase
 
 from .errors import ErrorKind, first_line, kind_of
 from .versions import HOW_TO_MIGRATE
 
-__all__ = ["unusable"]
+__all__ = ["advise_migration", "unusable"]
+
+MIGRATION_ADVICE = f"if the queue's tables are missing or too old, {HOW_TO_MIGRATE}"
+
+
+def advise_migration(error: StatementError) -> None:
+    """
+    Add the remedy to the message of an error about a missing table or column.
+    """
+    if kind_of(error) is ErrorKind.MISSING_TABLES and MIGRATION_ADVICE not in error.detail:
+        error.add_detail(MIGRATION_ADVICE)
 
 
 def unusable(error: Exception) -> UnusableDatabase:

@@ -171,7 +171,7 @@ def _kind_by_message(error: DBAPIError, *, has_code: bool) -> ErrorKind:
     if error.connection_invalidated:
         return ErrorKind.LOST
     text = str(error.orig)
-    if "no such table" in text or "no such column" in text:
+    if "no such table" in text or "no such column" in text or "has no column named" in text:
         return ErrorKind.MISSING_TABLES
     # libpq gives no code for an error at login, only the server's words.
     refusals = (

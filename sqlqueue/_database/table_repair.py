@@ -83,8 +83,6 @@ def _build_concurrently(
                     indexes.drop(defect.name)
             elif defect.name == tables.ready_index:
                 indexes.replace(defect.name, v3.READY, where="queue IS NOT NULL" if version >= 3 else None)
-            elif defect.name == f"{tables.jobs.name}_lanes":
-                indexes.create(defect.name, v3.LANES)
             else:
                 names, where = _definition(defect)
                 indexes.create(defect.name, f"({', '.join(names)})" + (f" WHERE {where}" if where else ""))

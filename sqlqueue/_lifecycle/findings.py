@@ -1,5 +1,5 @@
 """
-Stores the findings of jobs in a header, which survives claims, parking, and workers of earlier releases.
+Stores the findings of jobs in a header, which survives claims and parking.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementError
 
 from sqlqueue._database import database_of
+from sqlqueue._database.advice import advise_migration
 from sqlqueue._database.connections.sessions import check_async, check_session, producer_connection
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import Tables
@@ -163,4 +164,5 @@ def writing_arguments(connection: sa.Connection) -> Iterator[None]:
             yield
     except StatementError as error:
         error.hide_parameters = True
+        advise_migration(error)
         raise

@@ -1,8 +1,7 @@
 """
-The rows of schedules declared in code. Workers of release 0.2 share them, and lock them alike to push.
+The rows of schedules declared in code.
 
-Fields that have no column in table version 1 are kept as JSON "notes" in the controls table, so all versions use the
-same code.
+Fields that have no column are kept as JSON "notes" in the controls table.
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
     try:
         if timezone is not None and parse_timezone(timezone) is not UTC:
             warn(no_effect)
-    except OptionError as error:  # release 0.2 accepted it
+    except OptionError as error:  # the time zone is not used, so it need not be valid
         warn(f"{no_effect}. Besides, {error}")
     return rule
 
@@ -206,7 +206,7 @@ def _interval(every: object) -> Rule:
 
     size, unit = next(((size, unit) for size, unit in INTERVAL_UNITS if length % size == 0), (1, "second"))
     words = f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s"
-    # Keep the format of release 0.2, unless it would round the number.
+    # Stored rules are compared as text, so keep their short format unless it would round the number.
     number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"
     return Rule(f"every {number} s", words, next_after)
 

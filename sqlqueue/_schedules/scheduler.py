@@ -114,7 +114,7 @@ class Scheduler:
         """
         if schedules := list(self._declared.by_name.values()):
             self._run_declared(schedules, moment)
-        # Stored schedules come last: declared ones must keep firing if a worker lacks privileges on this newer table.
+        # Stored schedules come last: declared ones must keep firing if a worker lacks privileges on that table.
         clock, first_due = self._database.read(partial(clock_and_first_due, tables=self._tables), autocommit=True)
         self._clock_offset = clock.timestamp() - self._clock()
         present = moment or clock
@@ -133,7 +133,7 @@ class Scheduler:
 
     def withdraw(self, moment: datetime | None = None) -> None:
         """
-        Let the schedules that this worker declares expire in a few seconds, in a way that release 0.2 understands too.
+        Let the schedules that this worker declares expire in a few seconds.
         """
         if schedules := list(self._declared.by_name.values()):
             seen_at = (moment or self._database.now()) - LIVE + HANDOVER_TIME

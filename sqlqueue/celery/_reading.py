@@ -41,6 +41,7 @@ def read_shards(queue: Queue, query: Callable[..., T], *, needs_all: bool) -> di
     for shard in shards:
         database = parts_of(shard).database
         try:
+            database.refuse_old_tables()
             results[database.shard] = database.query(query)
         except DATABASE_ERRORS as error:
             if needs_all or (shard is shards[-1] and not results):

@@ -61,6 +61,7 @@ __all__ = [
 
 Decorator: TypeAlias = Callable[[Any], Any]
 Lookup: TypeAlias = Callable[[re.Match[str], str], App]
+Needs: TypeAlias = Literal["url", "database", "tables"]
 
 PREFIX = "sqlqueue_"
 LOADED_APP = "sqlqueue.app"
@@ -193,7 +194,7 @@ takes_database: Decorator = with_options(
 
 
 def open_queue(
-    *, needs_app: bool = False, may_create: bool = False, shards: Literal["all", "any", "one"] = "all"
+    *, needs_app: bool = False, needs: Needs = "tables", shards: Literal["all", "any", "one"] = "all"
 ) -> Queue:
     """
     Open the queue of one database. With shards it raises, and `on_all_shards` reruns the command for each.
@@ -201,7 +202,7 @@ def open_queue(
     Args:
         shards: whether the command must succeed on "all" shards or on "any"; "one" if it cannot run on several.
     """
-    queue = open_whole_queue(needs_app=needs_app, may_create=may_create)
+    queue = open_whole_queue(needs_app=needs_app, needs=needs)
     if queue.shards and shards == "one":
         raise WrongUsage(f"this command needs one --shard: {', '.join(queue.shards)}")
     if queue.shards:
@@ -209,12 +210,12 @@ def open_queue(
     return queue
 
 
-def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, lookup: Lookup = import_app) -> Queue:
+def open_whole_queue(*, needs_app: bool = False, needs: Needs = "tables", lookup: Lookup = import_app) -> Queue:
     """
     Find the queue that the options name, and make sure that it has a database.
 
     Args:
-        may_create: allow a SQLite file that does not exist yet.
+        needs: "tables" that are migrated, a "database" with any tables, or only a "url", as of a new SQLite file.
     """
     queue = find_queue(needs_app=needs_app, lookup=lookup)
     if queue.shards:
@@ -225,8 +226,10 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False, looku
             f"or let your application set it, as in --app {shell.quote('shop:create_app()')}",
             may_lack_variable=True,
         )
-    if not may_create and (file := missing_file(source)) is not None:
+    if needs != "url" and (file := missing_file(source)) is not None:
         raise Failure(f"there is no database {file}; to create it, run: sqlqueue migrate", may_lack_variable=True)
+    if needs == "tables":
+        parts_of(queue).database.refuse_old_tables()
     return queue
 
 
@@ -266,7 +269,7 @@ def _is_url_from_project() -> bool:
 
 def _keeps_its_database(queue: Queue) -> bool:
     """
-    Whether a given --app's own database overrides `url` in a parent's pyproject.toml, which old releases did not read.
+    Whether a given --app's own database overrides `url` in a parent's pyproject.toml.
     """
     is_url_from_above = started_in() is not None and _given("url") is None
     has_database = bool(queue.shards) or parts_of(queue).database.source is not None

@@ -115,7 +115,7 @@ def _queue_names(given: Sequence[str]) -> list[str]:
 def _open_application(imports: Sequence[str], wanted: str | None) -> tuple[Queue, MovingLibrary]:
     if setting("app") is None:
         raise WrongUsage("no application: give --app what you give to «celery -A» or «dramatiq», or your Queue")
-    queue = open_whole_queue(needs_app=True, lookup=import_task_app)
+    queue = open_whole_queue(needs_app=True, needs="database", lookup=import_task_app)
     load_jobs(queue, imports)
     libraries = parts_of(queue).registry.libraries
     if not libraries:
@@ -134,7 +134,7 @@ def _shards(queue: Queue) -> list[Queue]:
 
 def _check_databases(queue: Queue) -> None:
     """
-    Fail before anything has moved, and in a dry run too, if a database or its tables are missing.
+    Fail before anything has moved, and in a dry run too, if a database is missing, or its tables are missing or old.
     """
     for shard in _shards(queue):
         database = parts_of(shard).database
@@ -143,6 +143,7 @@ def _check_databases(queue: Queue) -> None:
             raise Failure(f"{place}there is no database {file}; to create it, run: sqlqueue migrate")
         try:
             with in_one_line():
+                database.refuse_old_tables()
                 last_queued_id(database)
         except Failure as error:
             raise type(error)(f"{place}{error.message}") from error

@@ -49,7 +49,7 @@ def push(name: str, arguments: str, *, sql: bool = False, dialect: str | None = 
     if dialect is not None and not sql:
         raise WrongUsage("--dialect needs --sql")
     payload = _read_arguments(arguments)
-    queue = find_queue() if dialect is not None else open_queue(shards="one", may_create=sql)
+    queue = find_queue() if dialect is not None else open_queue(shards="one", needs="url" if sql else "tables")
     load_jobs(queue)
     given = {option: value for option, value in options.items() if value is not None}
     if sql:

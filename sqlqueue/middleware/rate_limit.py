@@ -120,7 +120,7 @@ class RateLimited(Throttling):
         limiters = [self, *(layer for layer in adjacent if isinstance(layer, RateLimited))]
         by_key = {throttle.key: throttle for throttle in passed.values()}
         found: dict[object, Throttle] = {}
-        # Release 0.5 counts all limits of one key in one row, so the slowest keeps that.
+        # The slowest limit of a key is stored under the key itself, and the others get keys of their own.
         for limiter in sorted(dict.fromkeys(limiters), key=attrgetter("_settings.interval"), reverse=True):
             throttle = limiter.throttle_of(context)
             is_second = by_key.setdefault(throttle.key, throttle) != throttle

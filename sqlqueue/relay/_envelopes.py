@@ -68,7 +68,7 @@ class Envelope:
     key: str | None = None
     base64: bool = False
     tombstone: bool = False
-    """Stored only if true. Release 0.3 sends no item with a field that it does not know."""
+    """Stored only if true."""
 
     def __post_init__(self) -> None:
         # push_named skips these checks, and the client library's error would look like an endless outage.

@@ -70,7 +70,6 @@ def producer_settings(servers: str, config: object) -> dict[str, Any]:
         raise OptionError("config must be a dict of librdkafka's settings")
     for name, value in config.items():
         own_name = ALIASES.get(name, name)
-        # Release 0.3 accepted any value with the prefix, and None for an alias.
         if own_name not in RESERVED or name.startswith("topic.") or value is None:
             continue
         if not _means(value, REQUIRED.get(own_name)):

@@ -56,6 +56,7 @@ def _ask(
 
     def run(name: str) -> dict[str, Any]:
         shard = view.of_shard(name)
+        shard.parts.database.refuse_old_tables()
         shard.time_limit = time_limit
         return ask(shard) | {"left_out": shard.left_out}
 

@@ -21,7 +21,6 @@ from tests.support.internals import (
     Idle,
     consumer_of,
     find_limits,
-    has_v3,
     listen,
     own_database,
     register_worker,
@@ -53,7 +52,6 @@ def watch(queue: Queue) -> Iterator[Watch]:
     bells = socket.socketpair()
     watch = cast(Watch, listen(queue, ["default", "other"], bells[1]))
     register_worker(watch.connection, tables_of(queue), "listener", ["default", "other"], idle=Idle.NOTIFIED)
-    has_v3(watch.connection, tables_of(queue))  # a worker has asked at its first claim
     watch.connection.commit()
     yield watch
     watch.close()

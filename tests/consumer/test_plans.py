@@ -340,7 +340,7 @@ def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database: Datab
 
 @pytest.mark.slow
 @pytest.mark.databases("postgresql")
-def test_the_index_for_older_workers_does_not_mislead_the_planner(fresh_database: Database) -> None:
+def test_the_index_that_migration_3_leaves_does_not_mislead_the_planner(fresh_database: Database) -> None:
     with Queue(fresh_database.url) as queue:
         migrate(own_database(queue).engine, queue)
         with queue.begin() as session:

@@ -22,9 +22,7 @@ from tests.support.internals import (
     consumer_of,
     database_of,
     failing,
-    has_v3,
     own_database,
-    tables_of,
 )
 from tests.support.rows import put, put_key, statements_of
 from tests.support.stepped import SteppedWorker
@@ -37,7 +35,6 @@ MINUTE = 60.0
 def kind(queue: Queue) -> ServerKind:
     ManualClock(queue)  # so that what a search has found does not expire
     queue.claim()  # so that it is known
-    own_database(queue).read(lambda connection: has_v3(connection, tables_of(queue)))  # asked once for a process
     return database_of(own_database(queue).engine.dialect)
 
 

@@ -445,7 +445,7 @@ def test_revisions_share_a_transaction_with_those_that_distribute_tables(citus):
         migrations.upgrade(op, 1)
         migrations.upgrade(op, migrations.VERSION, after=1)
         op.execute("CREATE TABLE after (id int); SELECT create_distributed_table('after', 'id')")
-    assert doctor(citus) == "no problems found\n"
+    assert doctor(citus).endswith("no problems found\n")
 
     with sa.create_engine(citus.url).begin() as connection:
         context = MigrationContext.configure(connection)
@@ -511,5 +511,5 @@ def test_the_script_of_migrate_has_the_triggers(citus, version):
 
     psql = [PROGRAM.with_name("psql"), "-v", "ON_ERROR_STOP=1", citus.url.replace("+psycopg", "")]
     subprocess.run(psql, input=script, text=True, check=True)
-    assert doctor(citus) == "no problems found\n"
+    assert doctor(citus).endswith("no problems found\n")
     assert "TRIGGER" not in done("migrate", "--sql", "--url", citus.url)

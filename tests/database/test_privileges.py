@@ -15,6 +15,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, JobHasFailed, JobNotFinished, Queue, batch, chain, current_job
 from sqlqueue.testing import Clock
+from tests.support.cli import done
 from tests.support.workers import work_off
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -170,6 +171,11 @@ def test_calls_work_with_the_privileges_of_their_row(ids, url, row, caplog):
     with queue, queue.begin() as session:
         CALLS[row](queue, session, job, ids)
     assert "denied" not in caplog.text
+
+
+@pytest.mark.parametrize("row", list(CALLS)[:1], ids=["push"])
+def test_the_command_push_needs_no_privilege_to_read_the_version(url):
+    assert done("push", "job", "--url", url.render_as_string(hide_password=False)).startswith("pushed job")
 
 
 @pytest.mark.databases("sqlite")

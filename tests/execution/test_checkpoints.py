@@ -13,13 +13,11 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from alembic.migration import MigrationContext
-from alembic.operations import Operations
 from sqlalchemy import Connection, Engine
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
 
-from sqlqueue import ArgumentError, Fixed, JobContext, JobTimeout, Queue, Release, Worker, batch, migrations
+from sqlqueue import ArgumentError, Fixed, JobContext, JobTimeout, Queue, Release, Worker, batch
 from sqlqueue.events import WorkerStopping
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import tables_of
@@ -270,23 +268,6 @@ def test_a_checkpoint_in_the_wrong_place_says_so(shop: Queue) -> None:
     assert "a chunked handler cannot use checkpoints" in str(third.error)
     assert "await context.checkpoint_async()" in str(first.error)
     assert "inside a savepoint" in str(second.error)
-
-
-@on_sqlite
-def test_on_version_1_a_checkpoint_asks_for_the_migration(fresh_database: Database) -> None:
-    engine = sa.create_engine(fresh_database.url)
-    with engine.begin() as connection:
-        migrations.upgrade(Operations(MigrationContext.configure(connection)), version=1)
-    with Queue(engine) as old:
-        backfill(old, "async")
-        (id,) = push(old, "backfill", max_attempts=1, headers={"sqlqueue-checkpoint": "true"})
-        work_off(old)
-        assert "context.checkpoint() needs version 2" in failures_of(engine)[id]
-
-
-def failures_of(engine: Engine) -> dict[int, str]:
-    with engine.connect() as connection:
-        return dict(connection.exec_driver_sql("SELECT id, traceback FROM sqlqueue_failed_jobs").all())
 
 
 # --- the testing kit

@@ -10,13 +10,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from starlette.testclient import TestClient
 
-from sqlqueue import Fail, Queue, UnusableDatabase, chain
-from sqlqueue.install import migrate
+from sqlqueue import Queue
 from sqlqueue.web import dashboard
 from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
-from tests.support.installing import connect
 from tests.support.releases import TODAY
-from tests.support.table_versions import create_version_2
 from tests.support.workers import push, work_off
 
 APP = """
@@ -92,37 +89,8 @@ def test_each_key_shows_how_long_its_oldest_due_job_has_waited(queue, database):
     assert [age.strip() for age in re.findall('data-label="Oldest due">([^<]*)', section)] == ["5 h", "3 h", "–"]
 
 
-def test_version_2_refuses_keys_until_it_is_migrated(fresh_database):
-    with Queue(create_version_2(fresh_database.url)) as queue:
-        job = queue.job(name="job", keep=60)(lambda: None)
-        fair = job.options(fair_by="a")
-
-        @queue.job(name="broken", on_failure=queue.job(name="hook", fair_by="a")(lambda: None))
-        def broken():
-            raise Fail("no")
-
-        with queue.begin() as session:
-            for attempt in (
-                lambda: fair.push(session),
-                lambda: queue.push_many(session, [job.bind(), fair.bind()]),
-                lambda: chain(job.bind(), fair.bind()).push(session),
-                lambda: queue.schedules.set(session, "hourly", fair.bind(), every=3600),
-                lambda: queue.failed.list(fair_by="a"),
-            ):
-                with pytest.raises(UnusableDatabase, match=r"fair_by needs version 3 of the tables.*sqlqueue migrate"):
-                    attempt()
-            job.push(session), broken.push(session)
-        assert [(run.name, run.status) for run in queue.drain()] == [("job", "done"), ("broken", "failed"), ("hook", "done")]
-        assert done("jobs", "keys", "--url", fresh_database.url) == "no jobs with a fair key\n"
-        migrate(connect(fresh_database.url), queue)
-        with queue.begin() as session:
-            id = fair.push(session).id
-        assert queue.get(id).fair_by == "a"
-
-
 def test_a_copy_keeps_the_keys(queue, database, backlogs, tmp_path):
-    old, new = create_version_2(f"sqlite:///{tmp_path}/old.db"), f"sqlite:///{tmp_path}/new.db"
-    assert "the target needs version 3" in refused(1, "copy", database.url, old)
+    new = f"sqlite:///{tmp_path}/new.db"
     done("migrate", "--url", new)
     done("copy", database.url, new)
     with Queue(new) as copy:

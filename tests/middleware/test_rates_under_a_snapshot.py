@@ -63,7 +63,7 @@ def test_the_rate_holds_between_processes_that_do_and_do_not_know_of_the_snapsho
 
 
 @pytest.mark.usefixtures("snapshot")
-def test_an_older_release_reads_no_earlier_time_than_the_true_one(queue, observer):
+def test_the_row_never_has_an_earlier_time_than_the_true_one(queue, observer):
     began = moment_of(observer)
     for asked in range(1, 30):
         ask(queue, seconds=10)
@@ -71,7 +71,7 @@ def test_an_older_release_reads_no_earlier_time_than_the_true_one(queue, observe
 
 
 @pytest.mark.usefixtures("snapshot")
-def test_what_an_older_release_has_written_counts(queue, observer):
+def test_a_row_that_was_stored_without_the_journals_marker_counts(queue, observer):
     for _ in range(10):
         ask(queue)
     keys = tables_of(queue).keys

@@ -174,7 +174,7 @@ def test_doctor_fails_until_migrate_has_revoked_the_grants(url, before, as_scrip
         assert re.match("(?s)revoked .* from anon.*SECURITY DEFINER", output := done("migrate", "--url", url))
         assert "nothing to do" not in output
     assert open_to(url, "anon") == open_to(url, "authenticated") == set()
-    assert done("doctor", "--url", url) == "no problems found\n"
+    assert done("doctor", "--url", url).endswith("no problems found\n")
     assert done("migrate", "--url", url).startswith("nothing to do")
     assert done("migrate", "--sql", "--url", url).strip() == ""
 

@@ -16,13 +16,13 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from click.testing import CliRunner
 
-from sqlqueue import Queue, UnusableDatabase, Worker, migrations
+from sqlqueue import Queue, migrations
 from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, render_sql, write_revision
 from tests.support.cli import done
 from tests.support.installing import Project, connect, describe, run_script
 from tests.support.servers import needed
-from tests.support.table_versions import ask, assert_migrated, create_version_2, upgrade, version_of
+from tests.support.table_versions import ask, assert_migrated, assert_refused, create_version_2, upgrade, version_of
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.databases("postgresql")
@@ -129,8 +129,7 @@ def test_migrate_finishes_a_script_that_could_not_drop_the_old_index(url):
     fail(url, script, DUMP, isolation="READ COMMITTED")
     assert version_of(url) == 2
     assert claim_index(url)
-    assert "sqlqueue_jobs_ready_old is left over" in doctor(url)
-    done("migrate", "--url", url)
+    assert "repaired: the index sqlqueue_jobs_ready_old is left over" in done("migrate", "--url", url)
     assert_migrated(url)
 
 
@@ -146,7 +145,7 @@ def test_a_failed_script_leaves_version_1_as_it_was(fresh_database):
     assert (ask(url, count), ask(url, 'SELECT value FROM "Some where"."My queuecontrols"')) == (before, "1")
     queue.metadata.create_all(connect(url))  # adds the tables of version 2, but no columns
     assert psql(url, script) == []
-    assert done("doctor", *names) == "no problems found\n"
+    assert done("doctor", *names).endswith("no problems found\n")
 
 
 def test_a_script_takes_no_other_table_for_its_own(fresh_database):
@@ -210,19 +209,12 @@ def test_alembic_does_not_record_the_revision_of_a_failed_script(fresh_database,
 
 @pytest.mark.parametrize("way", ["migrate", "script", "install"])
 @pytest.mark.parametrize("statement", [SNAPSHOT, DUMP], ids=["invalid indexes", "a missing column"])
-def test_what_the_script_of_0_4_has_left_is_named_and_repaired(url, statement, way, tmp_path, caplog):
+def test_what_the_script_of_0_4_has_left_is_named_and_repaired(url, statement, way, tmp_path):
     fail(url, SCRIPT_OF_0_4, statement)
     assert (version_of(url), claim_index(url)) == (3, None)
     problem = "the index sqlqueue_jobs_ready is invalid" if statement == SNAPSHOT else "the column sqlqueue_jobs.fair_key is missing"
-    assert problem in doctor(url)
+    assert_refused(url, 3)
     if way == "migrate":
-        with Queue(url) as queue:
-            if statement == SNAPSHOT:
-                assert Worker(queue, stop_when_empty=True).run() == 0
-            else:
-                with pytest.raises(UnusableDatabase, match="sqlqueue migrate"):
-                    Worker(queue, stop_when_empty=True).run()
-        assert problem in caplog.text
         assert f"repaired: {problem}" in done("migrate", "--url", url)
     elif way == "script":
         script = done("migrate", "--sql", "--url", url)
@@ -243,17 +235,16 @@ def test_what_the_script_of_0_4_has_left_is_named_and_repaired(url, statement, w
         project.add("later")
         done(*install)
         assert len(project.files()) == 4
-    assert done("doctor", "--url", url) == "no problems found\n"
+    assert done("doctor", "--url", url).endswith("no problems found\n")
     assert done("migrate", "--url", url).startswith("nothing to do")
-    assert ask(url, "SELECT count(*) FROM sqlqueue_jobs WHERE to_regclass('sqlqueue_jobs_lanes') IS NOT NULL") == 1
+    assert ask(url, "SELECT count(*) FROM sqlqueue_jobs") == 1
     assert_migrated(url)
 
 
-def test_older_workers_get_their_index_before_the_claim_index_is_made_partial(url):
+def test_a_repair_makes_the_claim_index_partial_and_adds_no_other(url):
     psql(url, "\n".join(line for line in SCRIPT_OF_0_4.splitlines() if "_lanes" not in line and "_ready" not in line))
-    assert "the index sqlqueue_jobs_ready is from an older version" in doctor(url)
-    done("migrate", "--url", url)
-    assert ask(url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NOT NULL")
+    assert "repaired: the index sqlqueue_jobs_ready is from an older version" in done("migrate", "--url", url)
+    assert ask(url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NULL")
     assert_migrated(url)
 
 
@@ -262,9 +253,10 @@ def test_a_version_that_was_recorded_without_its_tables_is_repaired(fresh_databa
     with connect(url := fresh_database.url).begin() as connection:
         upgrade(connection, 1)
     psql(url, f"UPDATE sqlqueue_controls SET value = '{version}'")
-    assert "the table sqlqueue_finished_jobs is missing" in doctor(url)
-    done("migrate", "--url", url)
-    assert done("doctor", "--url", url) == "no problems found\n"
+    problem = "the table sqlqueue_finished_jobs is missing"
+    assert (problem if version == 4 else f"the tables have version {version}") in doctor(url)
+    assert f"repaired: {problem}" in done("migrate", "--url", url)
+    assert done("doctor", "--url", url).endswith("no problems found\n")
     assert_migrated(url)
 
 
@@ -276,7 +268,7 @@ def test_a_script_does_not_upgrade_what_it_could_not_repair(url):
 
 def test_a_failed_repair_keeps_a_leftover_that_is_the_only_claim_index(url):
     migrate(connect(url), Queue())
-    psql(url, "DROP INDEX sqlqueue_jobs_lanes; ALTER INDEX sqlqueue_jobs_ready RENAME TO sqlqueue_jobs_ready_new")
+    psql(url, "DROP INDEX sqlqueue_jobs_fair; ALTER INDEX sqlqueue_jobs_ready RENAME TO sqlqueue_jobs_ready_new")
     fail(url, script := done("migrate", "--sql", "--url", url), SNAPSHOT)
     assert ask(url, "SELECT to_regclass('sqlqueue_jobs_ready_new') IS NOT NULL")
     assert psql(url, script) == []

@@ -1,5 +1,5 @@
 """
-The step from version 1 to 2, and today's code before it.
+The step from version 1 to 2.
 """
 
 from concurrent.futures import ThreadPoolExecutor
@@ -7,16 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy as sa
 from alembic import command
-from click.testing import CliRunner
 
-from sqlqueue import Queue, UnusableDatabase, Worker, migrations
-from sqlqueue.cli import main
+from sqlqueue import Queue, Worker, migrations
 from sqlqueue.install import InstallError, migrate, write_revision
 from sqlqueue.testing import Clock
 from tests.support.cli import done
-from tests.support.installing import Project, autogenerate, connect, run_script, table_names, tables_of
-from tests.support.internals import has_v2, migration_locking
-from tests.support.table_versions import create_version_1
+from tests.support.installing import Project, autogenerate, connect, run_script, table_names
+from tests.support.internals import migration_locking
+from tests.support.table_versions import assert_refused, create_version_1, inferred_version
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration
@@ -29,7 +27,7 @@ def url(fresh_database):
 
 def version_of(url):
     with connect(url).connect() as connection:
-        return migrations.recorded_version(connection, "sqlqueue_", None), has_v2(connection, tables_of())
+        return migrations.recorded_version(connection, "sqlqueue_", None), inferred_version(url) > 1
 
 
 def assert_migrated(url):
@@ -47,7 +45,7 @@ def shape_of(metadata):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("state", ["recorded", "not recorded", "after create_all"])
-def test_jobs_run_fail_and_are_retried_on_version_1_and_after_the_migration(url, state, caplog):
+def test_version_1_is_refused_and_jobs_run_fail_and_are_retried_after_the_migration(url, state):
     if state == "not recorded":
         run_script(url, "DELETE FROM sqlqueue_controls")
     elif state == "after create_all":
@@ -55,37 +53,31 @@ def test_jobs_run_fail_and_are_retried_on_version_1_and_after_the_migration(url,
     with Queue(url) as queue:
         divide = queue.job(name="divide", max_attempts=2, backoff=lambda _: 600)(lambda by: 1 / by)
 
-        def use():
-            with queue.begin() as session:
-                divide.push(session, 1)
-                for _ in range(2):
-                    id = str(divide.options(unique="k", on_conflict="replace").push(session, 0).id)
-            assert Worker(queue, stop_when_empty=True).run() == 0
-            assert "ZeroDivisionError" in done("jobs", "show", id, "--url", url)
-            assert "divide" in done("jobs", "list", "--url", url)
-            assert "default" in done("status", "--url", url)
-            Clock(queue).advance(hours=1)
-            assert queue.drain().counts == {"failed": 1}
-            assert "ZeroDivisionError" in done("failed", "show", id, "--url", url)
-            assert "divide" in done("failed", "list", "--url", url)
-            done("failed", "retry", id, "--url", url)
-            done("jobs", "cancel", id, "--url", url)
-            done("failed", "forget", id, "--url", url)
-            assert (queue.find(), queue.failed.count()) == ([], 0)
-
-        use()
-        assert "the tables have version 1" in caplog.text
-        assert "the tables have version 1: jobs run" in CliRunner().invoke(main, ["doctor", "--url", url]).output
+        assert_refused(url, 1)
         assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
         assert_migrated(url)
-        use()
+        with queue.begin() as session:
+            divide.push(session, 1)
+            for _ in range(2):
+                id = str(divide.options(unique="k", on_conflict="replace").push(session, 0).id)
+        assert Worker(queue, stop_when_empty=True).run() == 0
+        assert "ZeroDivisionError" in done("jobs", "show", id, "--url", url)
+        assert "divide" in done("jobs", "list", "--url", url)
+        assert "default" in done("status", "--url", url)
+        Clock(queue).advance(hours=1)
+        assert queue.drain().counts == {"failed": 1}
+        assert "ZeroDivisionError" in done("failed", "show", id, "--url", url)
+        assert "divide" in done("failed", "list", "--url", url)
+        done("failed", "retry", id, "--url", url)
+        done("jobs", "cancel", id, "--url", url)
+        done("failed", "forget", id, "--url", url)
+        assert (queue.find(), queue.failed.count()) == ([], 0)
 
 
 @pytest.mark.databases("sqlite")
-def test_a_worker_refuses_version_0(url):
+def test_version_0_is_refused(url):
     run_script(url, "UPDATE sqlqueue_controls SET value = '0'")
-    with Queue(url) as queue, pytest.raises(UnusableDatabase, match=r"of another version: .*run «sqlqueue migrate»"):
-        Worker(queue).run()
+    assert_refused(url, 0)
 
 
 def test_the_printed_sql_upgrades_version_1(url):

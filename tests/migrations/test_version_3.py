@@ -1,5 +1,5 @@
 """
-The step from version 2 to 3, and today's code before it.
+The step from version 2 to 3.
 """
 
 import asyncio
@@ -8,18 +8,15 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy as sa
 from alembic import command
-from click.testing import CliRunner
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Queue, Worker
-from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, write_revision
 from tests.support.cli import done
 from tests.support.installing import ENV, Project, connect, describe, run_script, table_names
 from tests.support.internals import migration_locking
-from tests.support.stepped import SteppedWorker
-from tests.support.table_versions import ask, assert_migrated, create_version_2, upgrade, version_of
+from tests.support.table_versions import ask, assert_migrated, assert_refused, create_version_2, upgrade, version_of
 from tests.support.workers import eventually
 
 
@@ -29,7 +26,7 @@ def url(fresh_database):
 
 
 @pytest.mark.integration
-def test_jobs_run_on_version_2_and_after_the_migration(url, caplog):
+def test_version_2_is_refused_and_its_jobs_run_after_the_migration(url):
     with Queue(url) as queue:
         ran = []
 
@@ -37,44 +34,31 @@ def test_jobs_run_on_version_2_and_after_the_migration(url, caplog):
         def job(session: Session, number: int):
             ran.append(number)
 
-        def use():
-            ran.clear()
-            with queue.begin() as session:
-                queue.push_many(session, [job.options(ordered_by="key").bind(number) for number in range(5)])
-            assert Worker(queue, stop_when_empty=True).run() == 0
-            assert ran == list(range(5))
-
-        use()
-        assert version_of(url) == 2
-        assert "the tables have version 2" in caplog.text
-        assert "the tables have version 2: jobs run" in CliRunner().invoke(main, ["doctor", "--url", url]).output
+        with queue.begin() as session:
+            queue.push_many(session, [job.options(ordered_by="key").bind(number) for number in range(5)])
+        assert_refused(url, 2)
         assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
-        use()
+        assert Worker(queue, stop_when_empty=True).run() == 0
+        assert ran == list(range(5))
     assert_migrated(url)
 
 
 @pytest.mark.databases("postgresql")
 def test_version_2_is_recognized_without_a_record(url):
     run_script(url, "DELETE FROM sqlqueue_controls")
-    assert "the tables have version 2: jobs run" in CliRunner().invoke(main, ["doctor", "--url", url]).output
+    assert_refused(url, 2)
     assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
     assert_migrated(url)
 
 
 @pytest.mark.databases("postgresql")
-def test_doctor_says_when_to_drop_the_index_for_older_workers_and_when_to_make_it(url):
-    def follow_advice(problem):
-        said = CliRunner().invoke(main, ["doctor", "--url", url]).output
-        run_script(url, said.split(problem)[1].split("run: ")[1].splitlines()[0])
-        assert done("doctor", "--url", url) == "no problems found\n"
-
-    with Queue(url) as queue:
-        migrate(connect(url), queue)
-        assert done("doctor", "--url", url) == "no problems found\n"
-        with SteppedWorker(queue):
-            follow_advice("serves only workers before 0.4")
-            run_script(url, "UPDATE sqlqueue_workers SET version = '0.3.0'")
-            follow_advice("workers before 0.4 read the whole jobs table")
+def test_doctor_says_how_to_drop_the_unused_index_that_the_migration_leaves(url):
+    migrate(connect(url), Queue())
+    said = done("doctor", "--url", url)
+    assert said.startswith("note: the unused index sqlqueue_jobs_lanes")
+    run_script(url, said.split("run: ")[1].splitlines()[0])
+    assert done("doctor", "--url", url) == "no problems found\n"
+    assert done("migrate", "--url", url).startswith("nothing to do")
 
 
 def test_the_printed_sql_upgrades_version_2(url):

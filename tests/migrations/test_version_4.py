@@ -1,5 +1,5 @@
 """
-The step from version 3 to 4, and today's code before it.
+The step from version 3 to 4.
 """
 
 import io
@@ -16,8 +16,17 @@ from sqlqueue.install import InstallError, migrate, write_revision
 from sqlqueue.testing import Clock
 from tests.support.cli import done, run
 from tests.support.installing import Project, connect, describe, difference, run_script, table_names, tables_of
-from tests.support.internals import has_v4, migration_locking
-from tests.support.table_versions import NEW_TABLES, NOON, ask, assert_migrated, create_version, store_step_and_signal, version_of
+from tests.support.internals import migration_locking
+from tests.support.table_versions import (
+    NEW_TABLES,
+    NOON,
+    ask,
+    assert_migrated,
+    assert_refused,
+    create_version,
+    store_step_and_signal,
+    version_of,
+)
 
 pytestmark = pytest.mark.integration
 
@@ -33,7 +42,7 @@ def url(fresh_database):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("state", ["recorded", "not recorded", "after create_all"])
-def test_jobs_run_on_version_3_and_after_the_migration(url, state, caplog):
+def test_version_3_is_refused_and_its_jobs_run_after_the_migration(url, state, caplog):
     if state == "not recorded":
         run_script(url, "DELETE FROM sqlqueue_controls")
     elif state == "after create_all":
@@ -41,44 +50,28 @@ def test_jobs_run_on_version_3_and_after_the_migration(url, state, caplog):
     with Queue(url) as queue:
         divide = queue.job(name="divide", keep=86400, fair_by="tenant", max_attempts=2, backoff=lambda _: 600)(lambda by: 1 / by)
 
-        def use():
-            good, bad = (divide.enqueue_now(by).id for by in (2, 0))
-            assert Worker(queue, stop_when_empty=True).run() == 0
-            assert queue.result(good) == 0.5
-            assert "ZeroDivisionError" in done("jobs", "show", str(bad), "--url", url)
-            assert "default" in done("status", "--url", url)
-            Clock(queue).advance(hours=1)
-            assert queue.drain().counts == {"failed": 1}
-            done("failed", "retry", str(bad), "--url", url)
-            done("jobs", "cancel", str(bad), "--url", url)
-            done("failed", "forget", str(bad), "--url", url)
-            assert (queue.find(), queue.failed.count()) == ([], 0)
-
-        use()
-        assert "the tables have version 3" in caplog.text
-        assert "the tables have version 3: jobs run" in doctor(url)
-        assert "missing" not in doctor(url) + caplog.text
-        assert "sqlqueue_s" not in caplog.text
+        good, bad = (divide.enqueue_now(by).id for by in (2, 0))
+        assert_refused(url, 3)
         assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
-        caplog.clear()
-        use()
+        assert Worker(queue, stop_when_empty=True).run() == 0
+        assert queue.result(good) == 0.5
+        assert "ZeroDivisionError" in done("jobs", "show", str(bad), "--url", url)
+        assert "default" in done("status", "--url", url)
+        Clock(queue).advance(hours=1)
+        assert queue.drain().counts == {"failed": 1}
+        done("failed", "retry", str(bad), "--url", url)
+        done("jobs", "cancel", str(bad), "--url", url)
+        done("failed", "forget", str(bad), "--url", url)
+        assert (queue.find(), queue.failed.count()) == ([], 0)
         assert "the tables have version" not in doctor(url) + caplog.text
     assert_migrated(url)
 
 
-def test_a_running_process_notices_the_migration(url):
-    engine, tables = connect(url), tables_of()
-    for is_migrated in (False, True):
-        with engine.connect() as connection:
-            assert has_v4(connection, tables) == is_migrated
-        done("migrate", "--url", url)
-
-
-def test_version_3_is_still_examined_by_workers_and_by_doctor(url):
+def test_version_3_is_repaired_by_its_migration(url):
     run_script(url, "ALTER TABLE sqlqueue_failed_jobs DROP COLUMN errors")
-    assert "the column sqlqueue_failed_jobs.errors is missing" in doctor(url)
-    with Queue(url) as queue, pytest.raises(UnusableDatabase, match="sqlqueue migrate"):
-        Worker(queue, stop_when_empty=True).run()
+    assert_refused(url, 3)
+    assert "repaired: the column sqlqueue_failed_jobs.errors is missing" in done("migrate", "--url", url)
+    assert_migrated(url)
 
 
 @pytest.mark.databases("sqlite")
@@ -105,9 +98,7 @@ def test_the_tables_that_create_all_adds_do_not_make_older_versions_pass_for_ver
     url = create_version(fresh_database.url, version)
     Queue().metadata.create_all(connect(url))
     run_script(url, "DELETE FROM sqlqueue_controls")
-    with connect(url).connect() as connection:
-        assert not has_v4(connection, tables_of())
-    assert f"the tables have version {version}" in doctor(url)
+    assert_refused(url, version)
     done("migrate", "--url", url)
     assert_migrated(url)
 
@@ -124,9 +115,7 @@ def test_an_interrupted_migration_goes_on_and_is_never_recorded_early(url):
     for _ in range(6):
         with pytest.raises(InterruptedError):
             migrate(engine, Queue())
-        assert version_of(url) == 3
-        with Queue(url) as queue:
-            assert Worker(queue, stop_when_empty=True).run() == 0
+        assert_refused(url, 3)
     assert migrate(engine, Queue()) == 3
     assert_migrated(url)
 

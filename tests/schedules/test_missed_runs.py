@@ -6,12 +6,11 @@ from datetime import timedelta
 
 import pytest
 
-from sqlqueue import Fail, OptionError, Queue, UnusableDatabase, Worker, batch, chain
+from sqlqueue import Fail, OptionError, Queue, Worker, batch, chain
 from sqlqueue.testing import Clock
 from tests.support.cli import done, run
 from tests.support.internals import scheduler_of
 from tests.support.schedules import at, look, pushed_times, store, waiting
-from tests.support.table_versions import create_version_1
 
 pytestmark = pytest.mark.sampled
 
@@ -182,19 +181,6 @@ def test_a_declared_schedule_can_be_forgotten_when_no_worker_has_it(queue, engin
         queue.schedules.forget("s")
     Clock(queue).advance(minutes=3)
     assert [queue.schedules.forget("s"), queue.schedules.forget("s"), queue.schedules.list()] == [True, False, []]
-
-
-def test_on_version_1_declared_schedules_work_and_set_names_the_migration(fresh_database):
-    with application(create_version_1(fresh_database.url), every=60, overlap=False) as queue:
-        for minutes in range(3):
-            look(queue, minutes=minutes)
-        assert [(schedule.last_at, schedule.skipped_at) for schedule in queue.schedules.list()] == [(at(minutes=1), at(minutes=2))]
-        assert len(queue.drain()) == 1
-        assert queue.schedules.pause("s")
-        with queue.begin() as session:
-            with pytest.raises(UnusableDatabase, match=r"queue\.schedules\.set needs version 2 of the tables: run «sqlqueue migrate»"):
-                queue.schedules.set(session, "t", "@daily", queue.job(name="b")(lambda: None).bind())
-            assert not queue.schedules.delete(session, "t")
 
 
 @pytest.mark.parametrize(("options", "runs"), [({}, 1), ({"catch_up": False}, 0)], ids=["by default", "unless told otherwise"])

@@ -68,7 +68,7 @@ from sqlqueue._database.patches import connection_reuse, pools
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
-from sqlqueue._database.versions import has_v2, has_v3, has_v4
+from sqlqueue._database.versions import table_version
 from sqlqueue._driver import insert as store_jobs
 from sqlqueue._driver.claim import ClaimedRow, Lease
 from sqlqueue._driver.own_row import lock_delivery
@@ -305,9 +305,6 @@ __all__ = [
     "group_member",
     "group_messages",
     "has_claimed",
-    "has_v2",
-    "has_v3",
-    "has_v4",
     "held",
     "in_flight",
     "is_failover",
@@ -381,6 +378,7 @@ __all__ = [
     "supervisor_of",
     "suspend",
     "sweep_keys",
+    "table_version",
     "tables_of",
     "take_permits",
     "ticks",

@@ -3,14 +3,17 @@ Creates, fills and checks each version of the tables.
 """
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import patch
 
+import pytest
 import sqlalchemy as sa
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
 
-from sqlqueue import Queue, migrations
+from sqlqueue import Queue, UnusableDatabase, Worker, migrations
+from tests.support.cli import refused, run
 from tests.support.installing import connect, describe, tables_of
-from tests.support.internals import has_v3
+from tests.support.internals import table_version
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 NEW_TABLES = {"sqlqueue_steps", "sqlqueue_signals"}
@@ -38,6 +41,23 @@ def version_of(url):
         return migrations.recorded_version(connection, "sqlqueue_", None)
 
 
+def inferred_version(url):
+    """What the catalog shows, whatever is recorded."""
+    with connect(url).connect() as connection, patch.object(migrations, "find_version", return_value=None):
+        return table_version(connection, tables_of())
+
+
+def assert_refused(url, version):
+    """A worker, a command and `doctor` all name the migration."""
+    problem = f"the tables have version {version}, and this release needs 4"
+    with Queue(url) as queue, pytest.raises(UnusableDatabase, match=f"{problem}: run «sqlqueue migrate»"):
+        Worker(queue, stop_when_empty=True).run()
+    assert refused(1, "status", "--url", url).startswith(f"{problem}: run «sqlqueue migrate»")
+    doctor = run("doctor", "--url", url)
+    assert doctor.exit_code == 1
+    assert doctor.output.startswith(f"{problem}\n    run «sqlqueue migrate»")
+
+
 def ask(url, query):
     with connect(url).connect() as connection:
         return connection.scalar(sa.text(query))
@@ -46,8 +66,7 @@ def ask(url, query):
 def assert_migrated(url):
     """Drops the jobs."""
     assert version_of(url) == 4
-    with connect(url).connect() as connection:
-        assert has_v3(connection, tables_of())
+    assert inferred_version(url) == 4
     assert not url.startswith("postgresql") or ask(url, "SELECT bool_and(indisvalid) FROM pg_index")
     indexes = [line for line in describe(url) if " INDEX " in line and "jobs_lanes" not in line]
     Queue().metadata.drop_all(connect(url))

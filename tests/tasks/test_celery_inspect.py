@@ -251,13 +251,12 @@ def test_shards_are_added_up_and_only_counts_need_all_of_them(make_app, tmp_path
                     ask()
 
 
-def test_on_older_tables_a_worker_runs_and_a_question_names_the_migration(make_app, tmp_path):
+def test_on_older_tables_a_question_names_the_migration(make_app, tmp_path):
     create_version(url := f"sqlite:///{tmp_path}/old.db", 3)
     with Queue(url) as queue:
         attach(app := make_app(), queue)
-        with SteppedWorker(queue), pytest.raises(UnusableDatabase, match="version 4"):
+        with pytest.raises(UnusableDatabase, match=r"have version 3.*sqlqueue migrate"):
             app.control.ping()
-        assert queue.workers() == []
 
 
 def test_the_transport_is_shown_without_a_password(make_app):

@@ -11,6 +11,7 @@ from celery.contrib.testing import worker as testing
 
 from sqlqueue import NotConfigured, OptionError, Queue, RegistrationError
 from sqlqueue.celery import attach
+from tests.support.table_versions import create_version
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.databases("sqlite")
@@ -66,6 +67,14 @@ def test_a_worker_waits_for_its_tables_and_another_thread_can_stop_it(make_app, 
         worker.stop()
         assert queue.workers() == []
         thread.join()
+
+
+def test_a_worker_refuses_old_tables(make_app, tmp_path):
+    with Queue(create_version(f"sqlite:///{tmp_path}/old.db", 3)) as queue:
+        attach(app := make_app(broker_connection_retry_on_startup=False), queue)
+        assert exit_code_of(app) == 1
+        with pytest.raises(Exception, match=r"the tables have version 3.*sqlqueue migrate"):
+            testing.TestWorkController(app=app)
 
 
 def test_a_worker_that_must_not_retry_at_its_start_exits(make_app, tmp_path):

@@ -14,6 +14,7 @@ import pytest
 from tests.support.brokers import PASSWORD
 from tests.support.cli import directory, done, refused  # noqa: F401
 from tests.support.cli_process import environment, program
+from tests.support.table_versions import create_version
 
 pytestmark = [pytest.mark.databases("sqlite"), pytest.mark.integration]
 both_commands = pytest.mark.parametrize("command", ["take-over", "hand-back"])
@@ -94,6 +95,13 @@ def test_wrong_usage_is_refused(write, url, code, options, words):
 def test_missing_tables_are_found_by_a_dry_run(write, url, command):
     write(DRAMATIQ.replace("URL", "URL, prefix='other_'"))
     assert "migrate" in refused(1, command, url, "--app", "moving", "--dry-run")
+
+
+@both_commands
+def test_old_tables_are_found_by_a_dry_run(write, url, command, tmp_path):
+    old = create_version(f"sqlite:///{tmp_path}/old.db", 3)
+    write(DRAMATIQ.replace("URL", repr(old)))
+    assert refused(1, command, url, "--app", "moving", "--dry-run").startswith("the tables have version 3")
 
 
 @pytest.mark.parametrize(

@@ -316,18 +316,16 @@ def test_a_full_server_costs_no_attempt(account, queue, observer):
 # --- doctor
 
 
-def register(observer, queue, count, version=None):
+def register(observer, queue, count):
     tables = tables_of(queue)
     with observer.connect() as connection:
         for number in range(count):
             register_worker(connection, tables, f"worker-{number}", ())
-        if version:
-            connection.execute(tables.workers.update().values(version=version))
 
 
-@pytest.mark.parametrize(("version", "need"), [(None, 42), ("0.3.0", 48), ("0.1.0", 48)])
-def test_doctor_compares_the_need_of_the_workers_with_the_limit_of_the_user(account, queue, observer, version, need):
-    register(observer, queue, 3, version)
+def test_doctor_compares_the_need_of_the_workers_with_the_limit_of_the_user(account, queue, observer):
+    need = 42
+    register(observer, queue, 3)
     account.limit(need)
     assert "connections" not in run("doctor", "--url", account.url).output
     account.limit(need - 1)

@@ -35,7 +35,7 @@ STATES = (*QUEUED, "failed", *FINISHED)
 """A job is in exactly one of these."""
 QUEUED_FILTERS = (*QUEUED, "queued", "waiting", "abandoned", "reserved", "due")
 STATE_FILTERS = (*STATES, "finished", "all", *QUEUED_FILTERS[len(QUEUED) :])
-"""What a search accepts: states, groups of states, and the words of earlier releases."""
+"""What a search accepts: states, groups of states, and synonyms."""
 
 
 def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:

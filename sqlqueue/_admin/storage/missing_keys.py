@@ -31,7 +31,7 @@ def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence
     The ids of unknown encryption keys that queued jobs, their workflows and stored schedules need. It scans all rows.
     """
     found: set[str] = set()
-    columns = [column for of_table in encrypted_columns(connection, tables) for column in of_table]
+    columns = [column for of_table in encrypted_columns(tables) for column in of_table]
     for column in columns:
         if column.table is tables.failed:
             continue

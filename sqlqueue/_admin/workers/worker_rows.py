@@ -51,7 +51,7 @@ class Idle(Enum):
     NOTIFIED = auto()
     """The column `asleep` is true, which makes pushes on PostgreSQL notify."""
     POLLING = auto()
-    """The column `queues` ends with a second comma, which older releases ignore."""
+    """The column `queues` ends with a second comma."""
 
 
 @dataclass(frozen=True, slots=True)

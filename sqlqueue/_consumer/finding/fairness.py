@@ -75,7 +75,7 @@ class FairLane:
 
     def key_of(self, row: ClaimedRow) -> str:
         """
-        The row's fair key. A key of another lane, which remains when SQL or an older release moves a job, is ignored.
+        The row's fair key. A key of another lane, which remains when plain SQL moves a job, is ignored.
         """
         return row.fair_key if row.fair_key and row.fair_key.startswith(self._keyless) else self._keyless
 

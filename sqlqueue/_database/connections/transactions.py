@@ -17,6 +17,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
+from sqlqueue._database.advice import advise_migration
 from sqlqueue._database.dialects.urls import database_of, has_server, url_of
 from sqlqueue._database.errors import is_prepared_statement_error
 from sqlqueue._database.patches.connection_reuse import KeepingPool
@@ -143,6 +144,7 @@ class Transactions:
                 if kind is ErrorKind.LOST and connection is None and time.monotonic() - began > SLOW_CONNECT:
                     again = False  # the connect has timed out: report it now, not after several timeouts
                 if not again or not left:
+                    advise_migration(error)
                     raise
                 time.sleep(RETRY_PAUSE * (tries - left) * (0.5 + random.random()))
         raise AssertionError("unreachable")

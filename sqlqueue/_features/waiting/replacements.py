@@ -2,8 +2,8 @@
 A job that has replaced a started one waits until that has ended. Otherwise the old data could be written last.
 A unique job's successor waits in the same way.
 
-The push cannot park it, because a worker of release 0.5 would not wake it. It names the old job in a header, and the
-claim parks it. When the old job ends, it wakes the new owner of its unique key.
+The push names the old job in a header, and the claim parks the new one. When the old job ends, it wakes the new owner
+of its unique key.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """
 The waiters of limits, throttles and replaced jobs. Each list has a lock row, and a row for each parked job.
 
-The list of a throttle or a replaced job is stored like a limit of one whose slot is free: see `limit_rows.py`. So if
-only workers of releases 0.3 to 0.5 are left, their repair wakes these jobs, although they know nothing of what the jobs
-wait for.
+The list of a throttle or a replaced job is stored like a limit of one whose slot is free: see `limit_rows.py`.
 """
 
 from __future__ import annotations

@@ -62,7 +62,7 @@ class Stop(IntEnum):
         """
         A cancellation skips all members, and a failure only those that have not started.
 
-        A dead worker or an earlier release does not record the start, so other signs of a start count too.
+        A dead worker does not record the start, and nor did earlier releases, so other signs of a start count too.
         """
         has_started = findings.has_started or has_used_attempt or has_cursor or last_error is not None
         return self is Stop.CANCELLED or (self is Stop.AFTER_FAILURE and not has_started)

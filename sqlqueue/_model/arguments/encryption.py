@@ -5,7 +5,7 @@ The secret arguments and their type tables form an inner payload. It is stored a
 entry of the reserved key. Each secret argument leaves a placeholder, so that its name is visible without the key.
 
 The placeholder is `HIDDEN`, or `PRECAUTION` if the producer could not tell whether the argument is sensitive. Readers
-replace it whatever it is, so releases that know only the first can read both.
+replace it whatever it is.
 """
 
 from __future__ import annotations

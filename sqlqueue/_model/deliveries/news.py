@@ -18,5 +18,5 @@ class News(IntEnum):
     FOR_ANOTHER = 1
     """A notification has named another worker, which may turn out to be full or dead."""
     FOR_ANY = 2
-    """No worker was named: the job is delayed, its producer is older than 0.6, or SQLite's file has changed."""
+    """No worker was named: the job is delayed, or SQLite's file has changed."""
     FOR_US = 3

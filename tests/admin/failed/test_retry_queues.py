@@ -17,7 +17,6 @@ from tests.support.cli import directory, run  # noqa: F401  # a fixture
 from tests.support.encryption import dump, key
 from tests.support.internals import register_worker, tables_of
 from tests.support.rows import jobs_in, moment_of
-from tests.support.table_versions import create_version_1
 
 pytestmark = pytest.mark.usefixtures("directory")
 UNSERVED = "no live worker takes jobs from the queue {}: start one, or use --to-queue NAME for jobs that are still failed"
@@ -116,12 +115,6 @@ def test_moved_jobs_keep_their_options_and_their_order(queue, observer, retry, s
         (delivery,) = queue.claim("new", limit=2)
         assert delivery.id == id
         queue.complete(delivery)
-
-
-def test_a_job_can_be_moved_in_tables_without_fair_keys(tmp_path):
-    with Queue(create_version_1(f"sqlite:///{tmp_path}/old.db")) as queue:
-        queue.cancel(queue.job(name="job")(lambda: None).enqueue_now().id)
-        assert queue.failed.retry(reason="cancelled", to_queue="new") == queue.pending("new") == 1
 
 
 def test_a_moved_job_still_waits_for_its_rate_limit(queue):

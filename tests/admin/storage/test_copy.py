@@ -20,7 +20,7 @@ from tests.support.installing import run_script
 from tests.support.internals import tables_of
 from tests.support.servers import Database
 from tests.support.startup.preloaded import start_python
-from tests.support.table_versions import create_version, create_version_1, store_step_and_signal
+from tests.support.table_versions import create_version, store_step_and_signal
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration
@@ -121,8 +121,9 @@ def use_ids(url):
     return job_id, batch_id
 
 
-def test_no_id_is_used_again_after_copies_from_version_1_on(fresh_database, tmp_path):
-    first, second, third = create_version_1(f"sqlite:///{tmp_path}/first.db"), fresh_database.url, f"sqlite:///{tmp_path}/third.db"
+def test_no_id_is_used_again_after_copies(fresh_database, tmp_path):
+    first, second, third = f"sqlite:///{tmp_path}/first.db", fresh_database.url, f"sqlite:///{tmp_path}/third.db"
+    done("migrate", "--url", first)
     used = [use_ids(first), use_ids(first)]
     for source, target in ((first, second), (second, third)):
         done("migrate", "--url", target)
@@ -130,17 +131,6 @@ def test_no_id_is_used_again_after_copies_from_version_1_on(fresh_database, tmp_
         used.append(use_ids(target))
     for ids in zip(*used, strict=True):
         assert list(ids) == sorted(set(ids))
-
-
-def test_version_1_is_copied_whole_and_cannot_take_version_2(url, old, tmp_path):
-    first, second = (create_version_1(f"sqlite:///{tmp_path}/{name}.db") for name in ("first", "second"))
-    assert refused(1, "copy", url, first).startswith("the target needs version 2 of the tables")
-    with Queue(first) as queue:
-        fill(queue, 1)
-    done("copy", first, second)
-    done("copy", second, url)
-    done("migrate", "--url", first)
-    assert rows(old, first) == rows(old, url)
 
 
 def test_steps_and_signals_are_copied_there_and_back_and_new_steps_get_new_ids(url, old, fresh_database, tmp_path):
@@ -164,15 +154,14 @@ def test_ids_that_only_a_step_or_a_signal_remembers_are_not_used_again(url, fres
     assert (batch_id if reference == "batch_id" else job_id) > 500
 
 
-def test_version_3_is_copied_whole_and_cannot_take_version_4(url, old, tmp_path):
-    first, second = (create_version(f"sqlite:///{tmp_path}/{name}.db", 3) for name in ("first", "second"))
-    assert refused(1, "copy", url, first).startswith("the target needs version 4 of the tables")
-    with Queue(first) as queue:
-        fill(queue, 1)
-    done("copy", first, second)
-    done("copy", second, url)
-    done("migrate", "--url", first)
-    assert rows(old, first) == rows(old, url)
+@pytest.mark.parametrize("version", [1, 3])
+def test_old_tables_are_neither_a_source_nor_a_target(url, tmp_path, version):
+    outdated = create_version(f"sqlite:///{tmp_path}/outdated.db", version)
+    problem = f"the tables have version {version}, and this release needs 4: run «sqlqueue migrate»"
+    assert refused(1, "copy", url, outdated).startswith(f"in the target, {problem}")
+    assert refused(1, "copy", outdated, url).startswith(f"in the source, {problem}")
+    done("migrate", "--url", outdated)
+    done("copy", url, outdated)
 
 
 def test_large_payloads_are_copied_a_few_at_a_time(url, old, tmp_path):

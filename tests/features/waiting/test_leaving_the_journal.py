@@ -102,6 +102,7 @@ def test_a_downgrade_leaves_nothing_forwarded(source, snapshot, fresh_database, 
     with Queue(url) as older:
         older.job(name="job", **options)(lambda: None)
         assert remains(url, older) == []
+        done("migrate", "--url", url)  # to read the rows that the downgrade has restored
         if way == "online":
             assert older.lookup(pushed[1]).blocked_by == pushed[0]
         older.complete(running[0])

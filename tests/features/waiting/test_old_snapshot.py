@@ -25,9 +25,6 @@ ENTRIES_READ = """
     SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_stat_user_indexes WHERE indexrelname !~ 'ready|lanes'"""
 
 
-STARTING = {"release 0.2 starts": "0.1.0", "release 0.3 starts": "0.3.0"}  # with the versions that they report
-
-
 @pytest.fixture
 def snapshot(database):
     with ExitStack() as stack:
@@ -37,7 +34,7 @@ def snapshot(database):
 
 @pytest.fixture
 def upgraded(observer):
-    """The tables may still be used by release 0.3."""
+    """The index that migration 3 leaves."""
     with observer.connect() as connection:
         connection.exec_driver_sql("CREATE INDEX sqlqueue_jobs_lanes ON sqlqueue_jobs (queue, priority)")
         yield
@@ -196,8 +193,8 @@ def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, 
 
 
 @one_at_a_time
-@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle", "it is switched off", *STARTING])
-def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, busy, snapshot, monkeypatch, request, options, reason):
+@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle"])
+def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, busy, snapshot, monkeypatch, options, reason):
     busy(**options)
     pushed = push(queue, "job", 3)
     running = claim(queue)
@@ -205,13 +202,8 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
         if reason == "the snapshot ends":
             snapshot.close()
             monkeypatch.setattr(*NO_SNAPSHOT)
-        elif reason == "the key is idle":
-            age_entries(observer, queue, journal.IDLE_SECONDS + 1)
-        elif reason == "it is switched off":
-            request.getfixturevalue("upgraded")
         else:
-            with observer.connect() as connection:
-                connection.execute(sa.update(tables_of(queue).workers).values(version=STARTING[reason]))
+            age_entries(observer, queue, journal.IDLE_SECONDS + 1)
         worker.run_until(lambda: not forwarded(observer, queue), within=4)
         snapshot.close()
         look_without_snapshot(queue)
@@ -234,10 +226,10 @@ def test_a_process_without_a_worker_keeps_to_what_the_journal_says(queue, databa
 
 
 @one_at_a_time
-def test_upgraded_tables_keep_the_form_that_an_older_producer_can_use(queue, observer, upgraded, snapshot, options):
+def test_upgraded_tables_use_the_journal_too(queue, observer, upgraded, snapshot, options):
     queue.job(name="job", **options)(lambda: None)
     pass_jobs(queue)
-    assert not forwarded(observer, queue)
+    assert forwarded(observer, queue)
 
 
 def test_a_worker_that_may_not_look_for_snapshots_still_repairs(queue, observer, monkeypatch):

@@ -97,7 +97,6 @@ class Limits(Gate):
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
         # The holds must be read after the jobs, because a hold explains why a job's row is missing.
         holds = cache(partial(current_holds, self._connection, self._tables, self._grace))
-        # The slots are locked as well, because release 0.2 takes them without locking the limit.
         slots = read_slots(self._connection, self._tables, widths, lock=True)
         lock_rows = [self._usage[key].stored for key in widths]
         self._journal.read(row.key for row in (*slots, *lock_rows) if row.job_id == FORWARDED)
@@ -223,7 +222,7 @@ class Limits(Gate):
         self._lists.delete_rows(woken, self._obsolete)
         if changed:
             self._database.insert_missing(self._connection, table, changed, update=("owner", "count", "job_id"))
-        if slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
+        if slots:
             rows = [{name: getattr(slot, name) for name in SLOT_COLUMNS} for slot in slots]
             self._database.insert_all(self._connection, table, rows)
         self._lists.insert_rows()

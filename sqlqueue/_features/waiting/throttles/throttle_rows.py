@@ -6,8 +6,7 @@ The rows of a throttle in the table of keys, apart from the waiting list.
 - Its `ListInfo` exists while jobs wait. It has the throttle's settings, for workers that have run none of these jobs.
 
 Under an old snapshot a busy row is continued in the journal. The state of a rate then has a time that is never earlier
-than the true one, and is rewritten once a minute. A worker of 0.3 that still runs uses that time, and clears the
-journal's marker in `owner` when it writes.
+than the true one, and is rewritten once a minute.
 """
 
 from __future__ import annotations
