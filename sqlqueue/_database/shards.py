@@ -10,11 +10,10 @@ import sqlalchemy as sa
 
 from sqlqueue.errors import NotTransactional, OptionError
 
-from . import schema_of
+from . import database_of, schema_of
 from .connections.sessions import SHARD, is_sharded, jobs_bind, producer_connection, sync_session
 from .errors import ErrorKind, kind_of
 from .queue_database import QueueDatabase
-from .schema import Query
 
 __all__ = ["find_shard", "has_row", "leads_elsewhere", "shard_at"]
 
@@ -73,16 +72,18 @@ def shard_at(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str | 
     return found[0] if best and len(found) == 1 else None
 
 
-def has_row(connection: sa.Connection, query: Query) -> bool:
+def has_row(connection: sa.Connection, table: sa.Table, *conditions: sa.ColumnElement[bool]) -> bool:
     """
-    Whether a query finds a row. False if the database does not have the queue's tables.
+    Whether a table has such a row. False if the database does not have the queue's tables.
     """
     try:
-        return connection.execute(query).first() is not None
+        if connection.scalar(sa.select(1).select_from(table).where(*conditions)):
+            return True
+        database_of(connection.dialect).check_snapshot(connection, table)
     except sa.exc.DBAPIError as error:
         if kind_of(error) is not ErrorKind.MISSING_TABLES:
             raise
-        return False
+    return False
 
 
 def leads_elsewhere(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str:

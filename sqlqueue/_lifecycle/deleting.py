@@ -62,6 +62,7 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
             if row is not None and wanted in (row.id, row.unique_key):
                 _Deletion(connection, tables, registry).remove([ending_of(row, row.priority)])
                 return True
+    database.check_snapshot(connection, tables.jobs, tables.keys)
     return False
 
 

@@ -74,8 +74,14 @@ class _InHandler(Transition):
         keys = {job.id: read_unique_key(self.connection, self.tables, job, self.ctid) for job in _deliveries(endings)}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
             if not free_key_waiting(self.connection, self.tables, key, id):
+                database_of(self.connection.dialect).check_snapshot(self.connection, self.tables.keys)
                 self.replaced |= {id}
         return FreedKeys()
+
+    def _record_children(self, endings: Sequence[Ending]) -> None:
+        if endings:
+            super()._record_children(endings)
+            database_of(self.connection.dialect).check_snapshot(self.connection, self.tables.steps)
 
     def _delete(self, endings: Sequence[Ending]) -> None:
         first, *others = _deliveries(endings)

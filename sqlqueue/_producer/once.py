@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from sqlqueue._database import database_of
 from sqlqueue._database.expressions import microseconds
 from sqlqueue._features.unique.taking import take_once, taken_among
 from sqlqueue._model.deliveries.backoff import seconds
@@ -29,6 +30,8 @@ def once(router: Router, session: AnySession, key: str, expire_after: float | ti
     connection = router.connection(session, "once")  # the keys are where the jobs are
     with writing_arguments(connection):
         former = former_once_key(key)
-        if former is not None and taken_among(connection, router.tables, [former]):
-            return False
+        if former is not None:
+            if taken_among(connection, router.tables, [former]):
+                return False
+            database_of(connection.dialect).check_snapshot(connection, router.tables.keys)
         return take_once(connection, router.tables, stored, kept_for)

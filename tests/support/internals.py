@@ -114,6 +114,7 @@ from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.health_thresholds import LONGEST_OUTAGE
 from sqlqueue._model.jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.stored_keys import former_once_key
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.key_kinds import KeyKind, list_of, shared_key
 from sqlqueue._model.runs.context import context_of, run_of
@@ -301,6 +302,7 @@ __all__ = [
     "finder",
     "fleet_policy",
     "forks",
+    "former_once_key",
     "from_json",
     "group_member",
     "group_messages",

@@ -37,7 +37,7 @@ def marked(database: QueueDatabase) -> Iterator[Callable[[sa.Connection], bool]]
     mark = _new_mark()
     database.change(_insert, mark=mark)
     try:
-        yield lambda connection: has_row(connection, sa.select(tables.keys.c.key).where(tables.keys.c.key == mark))
+        yield lambda connection: has_row(connection, tables.keys, tables.keys.c.key == mark)
     finally:
         database.change(_delete, mark=mark)
 

@@ -350,6 +350,17 @@ class Database(ABC):
         """
         return False
 
+    def check_snapshot(self, connection: sa.Connection, *tables: sa.Table, at_any_level: bool = False) -> None:  # noqa: B027
+        """
+        Raise a serialization failure if the transaction's snapshot predates a rewrite of one of these tables.
+
+        Such a snapshot sees the table as empty. So call it after a read, before a missing row decides anything in the
+        application's transaction. InnoDB raises by itself.
+
+        Args:
+            at_any_level: also check if the level seems to be READ COMMITTED, as a handler may have changed it in SQL.
+        """
+
     def session_id(self, connection: sa.Connection) -> int | None:
         """
         The server's id of the session that this transaction runs in. None without a server.

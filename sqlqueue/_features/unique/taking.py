@@ -175,6 +175,8 @@ def _take_key(connection: sa.Connection, tables: Tables, key: str, mutex: KeyMut
             return KeyOwner(key)
         if (owner := _read_key(connection, tables, key, exclusive)) is None:
             continue  # the key has changed between the statements
+        if owner.job_id is not None and not owner.present and owner.mark != ENDED:
+            database.check_snapshot(connection, tables.jobs)
         if owner.overdue and not exclusive and database.locks_duplicates:
             # Make the lock exclusive under the mutex, before the next push can share it.
             database.insert_or_lock(connection, tables.keys, {"key": key})
