@@ -2,6 +2,7 @@
 `queue.batches`: read the progress of batches, and change them while they run.
 """
 
+import builtins
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any
@@ -44,7 +45,7 @@ class Batches:
         """
         return await asyncio.to_thread(self.get, id)
 
-    def list(self, *, unfinished: bool = False, limit: int = 50) -> list[BatchInfo]:
+    def list(self, *, unfinished: bool = False, limit: int = 50) -> builtins.list[BatchInfo]:
         """
         The newest batches first, at most `limit`.
 

@@ -68,7 +68,7 @@ from sqlqueue._database.patches import connection_reuse, pools
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.queue_sessions import QueueSessions
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
-from sqlqueue._database.versions import has_v2, has_v3, has_v4
+from sqlqueue._database.versions import table_version
 from sqlqueue._driver import insert as store_jobs
 from sqlqueue._driver.claim import ClaimedRow, Lease
 from sqlqueue._driver.own_row import lock_delivery
@@ -114,6 +114,7 @@ from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.health_thresholds import LONGEST_OUTAGE
 from sqlqueue._model.jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.jobs.stored_keys import former_once_key
 from sqlqueue._model.jobs.tasks import Process, entering
 from sqlqueue._model.key_kinds import KeyKind, list_of, shared_key
 from sqlqueue._model.runs.context import context_of, run_of
@@ -301,13 +302,11 @@ __all__ = [
     "finder",
     "fleet_policy",
     "forks",
+    "former_once_key",
     "from_json",
     "group_member",
     "group_messages",
     "has_claimed",
-    "has_v2",
-    "has_v3",
-    "has_v4",
     "held",
     "in_flight",
     "is_failover",
@@ -381,6 +380,7 @@ __all__ = [
     "supervisor_of",
     "suspend",
     "sweep_keys",
+    "table_version",
     "tables_of",
     "take_permits",
     "ticks",
