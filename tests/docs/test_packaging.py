@@ -27,26 +27,24 @@ def test_the_readme_on_the_package_index_has_no_relative_link_and_all_its_code()
     assert [example for example in examples if example not in shown] == []
 
 
-def read_pins(file):
-    lines = (ROOT / "tests" / file).read_text(encoding="utf-8").splitlines()
+def read_pins():
+    lines = (ROOT / "tests" / "constraints.txt").read_text(encoding="utf-8").splitlines()
     return [Requirement(line) for line in lines if not line.startswith("#")]
 
 
-def requirements_with(groups):
+def requirements():
     project = PYPROJECT["project"]
-    lists = [project["dependencies"], *project["optional-dependencies"].values(), *(GROUPS[name] for name in groups)]
+    lists = [project["dependencies"], *project["optional-dependencies"].values(), *GROUPS.values(), PYPROJECT["build-system"]["requires"]]
     return [Requirement(line) for lines in lists for line in lines if isinstance(line, str) and not line.startswith(project["name"])]
 
 
-@pytest.mark.parametrize("file", ["constraints.txt", "constraints-lowest.txt"])
-def test_each_constraint_is_one_version_without_a_url(file):
-    assert {tuple(one.operator for one in pin.specifier) for pin in read_pins(file)} == {("==",)}
+def test_each_constraint_is_one_version_without_a_url():
+    assert {tuple(one.operator for one in pin.specifier) for pin in read_pins()} == {("==",)}
 
 
-@pytest.mark.parametrize(("file", "groups"), [("constraints.txt", GROUPS), ("constraints-lowest.txt", ["test"])])
-def test_each_dependency_is_pinned_to_a_version_that_pyproject_allows(file, groups):
-    pins = read_pins(file)
-    for requirement in requirements_with(groups):
+def test_each_dependency_is_pinned_to_a_version_that_pyproject_allows():
+    pins = read_pins()
+    for requirement in requirements():
         versions = [one.version for pin in pins if pin.name == canonicalize_name(requirement.name) for one in pin.specifier]
         assert versions, f"{requirement} is not pinned: run nox -s pin -- --no-upgrade"
         assert all(version in requirement.specifier for version in versions), f"{requirement} is pinned to {versions}"

@@ -1,5 +1,5 @@
 """
-Private message brokers on loopback: real RabbitMQ and Redis servers, librdkafka's mock cluster, and moto or ministack for SQS.
+Private message brokers on loopback: real RabbitMQ and Redis servers, librdkafka's mock cluster, and moto for SQS.
 """
 
 from __future__ import annotations
@@ -335,9 +335,6 @@ class SQS(Broker):
 
         os.environ.update(AWS_ENVIRONMENT)
         self.client = self._running.enter_context(closing(boto3.Session().client("sqs", **self.access(self.port))))
-        return self.start_server()
-
-    def start_server(self) -> subprocess.Popen[bytes]:
         return self.spawn(self.program, "-m", "moto.server", "-H", "127.0.0.1", "-p", self.port)
 
     def access(self, port: int) -> dict[str, Any]:
@@ -367,28 +364,3 @@ class SQS(Broker):
             handles = [{"Id": str(index), "ReceiptHandle": one["ReceiptHandle"]} for index, one in enumerate(batch)]
             self.client.delete_message_batch(QueueUrl=url, Entries=handles)
         return found
-
-
-class PersistentSQS(SQS):
-    """ministack keeps its messages for the next block, if it is stopped cleanly."""
-
-    @classmethod
-    def find(cls) -> Path | None:
-        program = Path(sys.executable).with_name("ministack")
-        return program if program.exists() else None
-
-    def start_server(self) -> subprocess.Popen[bytes]:
-        settings = {
-            "BIND_HOST": "127.0.0.1",
-            "DOCKER_HOST": f"unix://{self.home}/none",  # or it would clean up containers
-            "GATEWAY_PORT": str(self.port),
-            "IOT_MTLS_ENABLED": "0",
-            "PERSIST_STATE": "1",
-            "SERVICES": "sqs",
-            "SFTP_ENABLED": "0",
-            "STATE_DIR": str(self.home / "state"),
-        }
-        process = self.spawn(self.program, env=os.environ | settings)
-        self._running.callback(process.wait, 60)
-        self._running.callback(process.terminate)
-        return process

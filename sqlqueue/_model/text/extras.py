@@ -9,17 +9,17 @@ __all__ = ["install_command"]
 # The extras of pyproject.toml that errors refer to; those of the databases are named by their drivers.
 # They are repeated here because a vendored package has no metadata to read them from.
 REQUIREMENTS = {
-    "psycopg": ["psycopg[binary]>=3.2.3"],
-    "pymysql": ["pymysql[rsa]>=1.1.0"],
-    "prometheus": ["prometheus-client>=0.20"],
-    "web": ["starlette>=0.40", "jinja2>=3.1", "uvicorn>=0.30"],
-    "encryption": ["cryptography>=42.0.0"],
-    "reload": ["watchfiles>=1.0"],
-    "dotenv": ["python-dotenv>=1.0.0"],
-    "rabbitmq": ["amqp>=5.2"],
-    "kafka": ["confluent-kafka>=2.3"],
-    "redis": ["redis>=5.0.1"],
-    "sqs": ["boto3>=1.34"],
+    "psycopg": ["psycopg[binary]>=3.3.11"],
+    "pymysql": ["pymysql[rsa]>=1.2.4"],
+    "prometheus": ["prometheus-client>=0.27.0"],
+    "web": ["starlette>=1.11.2", "jinja2>=3.1.6", "uvicorn>=0.59.1"],
+    "encryption": ["cryptography>=51.0.1"],
+    "reload": ["watchfiles>=1.3.0"],
+    "dotenv": ["python-dotenv>=1.2.5"],
+    "rabbitmq": ["amqp>=5.4.2"],
+    "kafka": ["confluent-kafka>=2.17.0"],
+    "redis": ["redis>=8.2.1"],
+    "sqs": ["boto3>=1.45.15"],
 }
 
 
