@@ -79,7 +79,7 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
     _check_backend(app.backend)
     if wants_events:
         log.warning("worker_send_task_events and -E have no effect: %s", NO_EVENTS)
-    if app.conf.get("beat_enable_remote_control"):
+    if app.conf.beat_enable_remote_control:
         log.warning("beat_enable_remote_control has no effect: only workers answer «celery inspect»")
     for name, instead in NEVER_SENT.items():
         if getattr(signals, name).receivers:
@@ -96,7 +96,7 @@ def _check_backend(backend: Any) -> None:
     if is_database and not (backend.always_retry and backend.max_retries >= MIN_BACKEND_RETRIES):
         log.warning(
             "the result backend gives up during a short outage of its database, which can strand a chord: "
-            "set result_backend_always_retry=True and result_backend_max_retries=100, with Celery 5.6.3 or later"
+            "set result_backend_always_retry=True and result_backend_max_retries=100"
         )
 
 
@@ -141,7 +141,7 @@ def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Itera
     elif pool not in ("prefork", *IN_THREADS):
         log.warning("the pool %s is not used: tasks run in child processes, as with prefork", conf.worker_pool)
     for setting in SETTINGS_OF_THE_COMMAND:
-        if conf.get(setting) not in (None, DEFAULTS.get(setting)):
+        if conf.get(setting) not in (None, DEFAULTS[setting]):
             yield f"Celery's setting {setting} has no effect here"
     for name in SIGNALS_OF_THE_COMMAND:
         if getattr(signals, name).receivers:

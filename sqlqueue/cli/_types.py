@@ -20,7 +20,7 @@ __all__ = ["DURATION", "MEBIBYTES", "QUEUE", "TIMESTAMP", "Parsed", "choice"]
 MIB = 1024 * 1024
 
 
-class Parsed(click.ParamType):  # type: ignore[type-arg,unused-ignore]  # generic only in newer versions of click
+class Parsed(click.ParamType[Any]):
     """
     A click type that converts with a parser function.
     """

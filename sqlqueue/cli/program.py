@@ -120,7 +120,7 @@ class Program(click.Group):
 class _JSONFailure(click.ClickException):
     def __init__(self, error: click.ClickException) -> None:
         super().__init__(error.format_message())
-        self.exit_code = error.exit_code  # type: ignore[misc,unused-ignore]
+        self.exit_code = error.exit_code  # type: ignore[misc]
 
     def show(self, file: Any = None) -> None:
         from .logs import print_json

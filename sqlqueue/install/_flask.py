@@ -39,7 +39,7 @@ def _of_flask_migrate(extension: Any, folder: Path | None) -> Project | None:
         return None
     config = extension.get_config(os.path.relpath(folder), opts=["quiet"])
     options = () if folder == own_folder else ("-d", os.path.relpath(folder))
-    command = ("flask", getattr(extension, "command", "db"), "upgrade", *options)  # always `db` before version 4
+    command = ("flask", extension.command, "upgrade", *options)
     databases = _urls_of_binds(extension.db, default_name="")
     return Project(config, Path.cwd(), command, is_flask=True, databases=databases, default_database="")
 
@@ -48,14 +48,14 @@ def _of_flask_alembic(extension: Any, db: Any, folder: Path | None) -> Project |
     if folder not in (None, Path(extension.script_directory.dir).resolve()):
         return None
     urls = _urls_of_binds(db, default_name="default")
-    urls |= {name: engine.url for name, engine in getattr(extension, "engines", {}).items()}
+    urls |= {name: engine.url for name, engine in extension.engines.items()}
     return Project(
         extension.config,
         Path.cwd(),
         command=("flask", extension.command_name, "upgrade") if extension.command_name else (),
         is_flask=True,
         branch="default",
-        databases={name: urls.get(name) for name in getattr(extension, "metadatas", ())},
+        databases={name: urls.get(name) for name in extension.metadatas},
         default_database="default",
     )
 

@@ -89,4 +89,4 @@ def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
         f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})",
         f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)",
     ):
-        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
+        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call]  # SQLAlchemy's

@@ -58,13 +58,8 @@ class Script(Resumable):
         """Conditions in SQL, by their description."""
 
     def create_table(self, name: str, *columns: sa.Column[Any], **options: Any) -> Any:
-        from alembic.operations.ops import CreateTableOp  # workers do not load Alembic
-
         self._expect_columns(f"the table {name}", name, [column.name for column in columns])
-        # In Alembic 1.13.0, `op.create_table` and `op.add_column` have no `if_not_exists`.
-        table = CreateTableOp(name, columns, **options).to_table(self._op.get_context())
-        self._op.execute(sa.schema.CreateTable(table, if_not_exists=True))
-        return table
+        return self._op.create_table(name, *columns, if_not_exists=True, **options)
 
     def create_index(self, name: str, table: str, columns: Sequence[str], **options: Any) -> None:
         self.expect_index(name)
@@ -72,8 +67,7 @@ class Script(Resumable):
 
     def add_column(self, table: str, column: sa.Column[Any], **_: Any) -> None:
         self._expect_columns(f"the column {table}.{column.name}", table, [column.name])
-        definition = sa.schema.CreateColumn(column).compile(dialect=self._op.get_context().dialect)
-        self._op.execute(f"ALTER TABLE {self.qualified(table)} ADD COLUMN IF NOT EXISTS {definition}")
+        self._op.add_column(table, column, schema=self._schema, if_not_exists=True)
 
     def record(self, version: int, update: sa.Update) -> None:
         compiled = update.compile(dialect=self._op.get_context().dialect, compile_kwargs={"literal_binds": True})

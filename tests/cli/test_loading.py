@@ -66,6 +66,5 @@ def test_commands_and_their_options_are_completed():
     assert [item.value for item in completion.get_completions(["work"], "--proc")] == ["--processes"]
 
 
-@pytest.mark.skipif(not hasattr(click.exceptions, "NoSuchCommand"), reason="this click suggests no commands")
 def test_a_misspelled_command_gets_a_suggestion():
     assert "'status'" in CliRunner().invoke(main, "statsu").output

@@ -2,9 +2,6 @@
 What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/contributing/patches.md.
 """
 
-import subprocess
-import sys
-
 import pytest
 import sqlalchemy as sa
 
@@ -12,18 +9,6 @@ from sqlqueue import Queue
 from tests.support.internals import own_database
 
 pytestmark = pytest.mark.integration
-
-WITHOUT_THE_OLD_NAME = """
-from sqlalchemy import util
-import sqlalchemy.ext.asyncio
-
-if hasattr(util.concurrency, "await_"):
-    del util.concurrency.await_only
-    vars(util).pop("await_only", None)
-
-import sqlqueue.testing
-from sqlqueue import Worker
-"""
 
 
 @pytest.mark.databases("postgresql")
@@ -53,7 +38,3 @@ def test_mysql_gets_no_commit_or_rollback_in_autocommit(queue):
 
     before = own_database(queue).read(counters, autocommit=True)
     assert own_database(queue).read(counters, autocommit=True) == before
-
-
-def test_the_deprecated_await_only_is_not_needed():
-    subprocess.run([sys.executable, "-c", WITHOUT_THE_OLD_NAME], check=True)

@@ -3,7 +3,6 @@
 """
 
 import os
-from importlib.metadata import version
 from pathlib import Path
 from unittest import mock
 
@@ -15,7 +14,6 @@ from tests.support.cli import directory
 __all__ = ["directory"]
 
 pytestmark = pytest.mark.integration
-needs_flask_alembic_3 = pytest.mark.skipif(version("flask-alembic").startswith("2."), reason="it does not work with Flask-SQLAlchemy 3.1")
 
 APP = """
 from pathlib import Path
@@ -154,7 +152,6 @@ def test_a_project_of_plain_alembic_does_not_import_the_application():
     assert not Path("imported").exists()
 
 
-@needs_flask_alembic_3
 def test_flask_alembic_goes_on_in_its_default_branch(directory):
     start("acme/__init__.py", "Alembic(app)", folder=None)
     os.environ["FLASK_APP"] = "acme"
@@ -167,7 +164,6 @@ def test_flask_alembic_goes_on_in_its_default_branch(directory):
     assert has_tables("acme/shop.db")
 
 
-@needs_flask_alembic_3
 def test_flask_alembic_with_several_databases():
     engines = "{'default': db.engine, 'jobs': db.engines['jobs']}"
     metadatas = "{'default': db.metadata, 'jobs': db.metadatas['jobs']}"

@@ -16,7 +16,7 @@ from sqlqueue import Queue
 from sqlqueue.install import write_revision
 from tests.migrations.layouts import failure_of, has_tables, install, next_command, replace_in, shell, write, written_by
 from tests.support.cli import directory, refused
-from tests.support.installing import ALEMBIC, Project, difference, table_names, tables_of
+from tests.support.installing import Project, difference, table_names, tables_of
 
 __all__ = ["directory"]
 
@@ -25,9 +25,7 @@ pytestmark = pytest.mark.usefixtures("directory")
 ENV = """
 import sqlalchemy as sa
 from alembic import context
-from sqlqueue.install import exclude_from_autogenerate
 
-exclude_from_autogenerate()
 options = {}
 with sa.create_engine(context.config.get_main_option("url"), poolclass=sa.NullPool).begin() as connection:
     context.configure(connection=connection, **options)
@@ -103,7 +101,6 @@ def test_the_variable_names_the_file_unless_an_option_does():
     assert next_command(install("-c", "development.ini", env={"ALEMBIC_CONFIG": "gone.ini"})) == expected
 
 
-@pytest.mark.skipif(ALEMBIC < (1, 16), reason="this Alembic does not read pyproject.toml")
 def test_settings_may_be_split_between_two_files():
     start(ini=None)
     write("backend/pyproject.toml", '[tool.alembic]\nscript_location = "%(here)s/../db"')

@@ -10,7 +10,6 @@ from contextlib import ExitStack
 
 import pytest
 from celery import Celery
-from celery.app.defaults import DEFAULTS
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 
 from sqlqueue.celery import attach
@@ -22,10 +21,6 @@ pytestmark = [pytest.mark.integration, pytest.mark.databases("sqlite")]
 
 MODULE = "tests.processes.celery_shop"
 with_control = pytest.mark.parametrize("shop", ["sqlqueue", pytest.param("redis", marks=pytest.mark.release_only)], indirect=True)
-
-
-def needs(setting):
-    return pytest.mark.skipif(setting not in DEFAULTS, reason=f"this release of Celery has no {setting}")
 
 
 class Shop:
@@ -129,7 +124,7 @@ def test_the_chosen_queues_take_turns_at_the_configured_concurrency(shop, host):
 
 
 @with_control
-@pytest.mark.parametrize("flags", ["", pytest.param("--pool-start-method spawn", marks=needs("worker_pool_start_method"))])
+@pytest.mark.parametrize("flags", ["", "--pool-start-method spawn"])
 def test_the_time_limits_of_the_command_line_apply(shop, flags):
     shop.start(f"-c 2 --soft-time-limit 0.3 --time-limit 3 -n mail@shop {flags}")
     about = shop.call("about")
@@ -196,7 +191,6 @@ def test_a_cold_shutdown_lets_the_task_of_a_thread_finish(shop, host):
 
 
 @with_control
-@needs("worker_soft_shutdown_timeout")
 def test_a_soft_shutdown_waits_for_the_running_task_and_starts_no_other(shop, host):
     shop.configure(worker_soft_shutdown_timeout=5)
     running, worker = shop.send("wait"), shop.start()
@@ -220,7 +214,6 @@ def test_purge_comes_first_and_embedded_beat_sends(shop, host):
 
 
 @with_control
-@needs("task_retry_on_worker_lost")
 def test_a_task_is_retried_after_a_crash_if_it_asks_for_that(shop):
     shop.configure(task_retry_on_worker_lost=True)
     shop.start()
@@ -276,7 +269,6 @@ def test_a_member_that_is_terminated_while_it_sends_the_body_of_its_chord_still_
         worker.stop()
 
 
-@needs("worker_soft_shutdown_timeout")  # which came with the hard one
 def test_a_hard_shutdown_hands_the_task_of_solo_back(shop, host):
     shop.configure("dictConfig root")
     shop.send("wait_late")

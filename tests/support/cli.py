@@ -4,7 +4,6 @@ Runs commands of the command line in the test's process.
 
 from __future__ import annotations
 
-import inspect
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,9 +16,7 @@ from sqlqueue.cli import main
 
 
 def run(*arguments: str, input: str | None = None, env: dict[str, str] | None = None) -> Result:
-    old_click = {"mix_stderr": False} if "mix_stderr" in inspect.signature(CliRunner).parameters else {}
-    runner = CliRunner(**old_click)  # type: ignore[arg-type,unused-ignore]
-    return runner.invoke(main, list(arguments), input=input, env=env, catch_exceptions=False)
+    return CliRunner().invoke(main, list(arguments), input=input, env=env, catch_exceptions=False)
 
 
 def refused(code: int, *arguments: str, **options: Any) -> str:

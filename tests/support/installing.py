@@ -9,7 +9,6 @@ import io
 from pathlib import Path
 from typing import Any
 
-import alembic
 import sqlalchemy as sa
 from alembic import command
 from alembic.autogenerate import compare_metadata
@@ -19,7 +18,6 @@ from alembic.script import Script, ScriptDirectory
 
 from tests.support.internals import Tables, build_tables
 
-ALEMBIC = tuple(int(part) for part in alembic.__version__.split(".")[:2])
 ENV = """
 import sqlalchemy as sa
 from alembic import context
@@ -36,8 +34,6 @@ else:
         with context.begin_transaction():
             context.run_migrations()
 """
-if ALEMBIC < (1, 18):
-    ENV = f"from sqlqueue.install import exclude_from_autogenerate\nexclude_from_autogenerate()\n{ENV}"
 USERS = sa.MetaData()
 ORDERS = sa.Table("orders", USERS, sa.Column("id", sa.Integer, primary_key=True), sa.Column("total", sa.Integer, nullable=False))
 

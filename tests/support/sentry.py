@@ -20,17 +20,13 @@ queue.configure(os.environ["SQLQUEUE_URL"])
 
 
 class Sent:
-    """What the programs in a folder have given to Sentry. Spans have the same form, streamed or as part of a transaction."""
+    """What the programs in a folder have given to Sentry."""
 
     def __init__(self, host: Host) -> None:
         self.text = "".join(file.read_text() for file in sorted(host.folder.glob("*.sentry")))
         items = [json.loads(line) for line in self.text.splitlines()]
         self.events = [item for item in items if item["kind"] == "event"]
         self.spans: list[dict[str, Any]] = [span for item in items if item["kind"] == "span" for span in item["items"]]
-        for item in items:
-            if item["kind"] == "transaction":
-                self.spans.append({**item["contexts"]["trace"], "name": item["transaction"], "is_segment": True})
-                self.spans += [{**span, "name": span["description"]} for span in item["spans"]]
         self.transactions = [span for span in self.spans if span.get("is_segment")]
 
 

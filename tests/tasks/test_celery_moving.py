@@ -17,7 +17,6 @@ import kombu
 import pytest
 import sqlalchemy as sa
 from celery import chord
-from celery.app.defaults import DEFAULTS
 from kombu.exceptions import OperationalError
 
 from sqlqueue.celery import attach, take_over
@@ -109,8 +108,6 @@ class Shop:
 @pytest.fixture
 def shop(request, make_app, queue, monkeypatch):
     kind = request.param
-    if kind == "quorum" and "broker_native_delayed_delivery_queue_type" not in DEFAULTS:
-        pytest.skip("this release of Celery has no delayed delivery")
     server = None if kind == "memory" else request.getfixturevalue("redis" if kind == "redis" else "rabbitmq")
     monkeypatch.setitem(sys.modules, "moving_shop", module := ModuleType("moving_shop"))
     made = Shop(kind, server, make_app, queue, module)

@@ -12,7 +12,6 @@ from collections import Counter
 from contextlib import ExitStack, suppress
 
 import pytest
-from celery.app.defaults import DEFAULTS
 
 from tests.support.brokers import RabbitMQ, Redis
 from tests.support.hosts import descendants_of, host  # noqa: F401  # a fixture
@@ -102,8 +101,6 @@ def kill(worker):
 @pytest.fixture(params=["redis", "rabbitmq", "quorum"])
 def brokers(request, tmp_path, monkeypatch):
     """Servers of its own, because the commands look at all queues."""
-    if request.param == "quorum" and "broker_native_delayed_delivery_queue_type" not in DEFAULTS:
-        pytest.skip("this release of Celery has no quorum queues")
     with ExitStack() as stack:
 
         def url_of(kind):

@@ -112,7 +112,6 @@ class TestASoftLimit:
             outlast_limit()
             note.delay()
 
-        # Before the first send: after a garbage collection, Celery 5.4 may overlook a receiver that comes later.
         signals.before_task_publish.connect(receive, sender="note")
         result = run(lambda task: note.delay().id, gc.collect)
         assert isinstance(result.result, SoftTimeLimitExceeded)

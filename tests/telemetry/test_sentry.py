@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 import re
-from importlib.metadata import version
 from typing import Any
 
 import pytest
@@ -48,7 +47,7 @@ def test_each_run_has_its_own_scope_and_its_error_is_reported_in_it_once(host: H
 
 def test_a_run_continues_the_trace_of_its_push_and_the_worker_itself_has_no_spans(host: Host) -> None:
     push = """
-        with getattr(sentry_sdk, "start_transaction", sentry_sdk.start_span)(name="request"), queue.begin() as session:
+        with sentry_sdk.start_span(name="request"), queue.begin() as session:
             app.transactional.options(headers={"baggage": "tenant=north"}).push(session)
             baggage = session.execute(queue.metadata.tables["sqlqueue_jobs"].select()).one().headers
         assert "tenant=north" in baggage and "sentry-trace_id" in baggage
@@ -84,17 +83,12 @@ def test_sensitive_arguments_are_not_sent(host: Host) -> None:
 
 
 def test_a_trace_has_no_parameters_of_a_push(host: Host) -> None:
-    """Only version 2 of the SDK records them in spans."""
     push = """
-        sentry_sdk.get_client().options["_experiments"]["record_sql_params"] = True
-        with sentry_sdk.start_transaction(name="request"), queue.begin() as session:
+        with sentry_sdk.start_span(name="request"), queue.begin() as session:
             app.secret.push(session, "s3c" + "ret")
-            session.connection().exec_driver_sql("SELECT ?", ("harm" + "less",))
     """
-    if not version("sentry-sdk").startswith("2."):
-        pytest.skip("needs sentry-sdk 2")
     sent = run(host, push)
-    assert "harmless" in sent.text
+    assert any(span["name"].startswith("INSERT INTO sqlqueue_jobs") for span in sent.spans)
     assert "s3cret" not in sent.text
 
 
@@ -254,8 +248,6 @@ def test_the_failure_of_a_task_is_one_event(host, monkeypatch, integrations, has
 
 
 def run_with_secrets(host: Host, function: str) -> Sent:
-    if version("sentry-sdk").startswith("2."):
-        pytest.skip("needs sentry-sdk 3")
     code = f"import sentry_sdk; from tests.telemetry import sentry_secrets; sentry_secrets.{function}(); sentry_sdk.flush()"
     assert host.python("-c", code).wait() == 0
     return Sent(host)

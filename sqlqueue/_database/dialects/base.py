@@ -481,12 +481,6 @@ class Database(ABC):
         """
         return query.with_for_update(skip_locked=not wait)
 
-    def lock_shared(self, connection: sa.Connection, query: Query) -> Query:
-        """
-        Keep others from changing the rows that a query finds. Only rows with an exclusive lock are skipped.
-        """
-        return query.with_for_update(read=True, skip_locked=True)
-
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
         Make a query lock the rows whose primary keys are in the parameter `ids`, in key order, as `lock` does.

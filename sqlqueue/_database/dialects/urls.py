@@ -136,8 +136,8 @@ def consumer_url(url: str | URL) -> URL:
     """
     try:
         parsed = read_url(url)
-    except (sa.exc.ArgumentError, ValueError) as error:  # it may quote the port, which may be a part of the password
-        if isinstance(error.__cause__ or error, ValueError):  # SQLAlchemy wraps that since 2.1.11
+    except sa.exc.ArgumentError as error:  # it may quote the port, which may be a part of the password
+        if isinstance(error.__cause__, ValueError):
             raise OptionError("url: the port is not a number; check that the password is URL-encoded") from None
         raise OptionError(
             "url: this is not a database URL; use the form postgresql://user:password@host/database"

@@ -37,7 +37,8 @@ def lock_replaced(connection: sa.Connection, tables: Tables, ids: Sequence[int])
         owners |= {row.key: row.job_id for row in locked}
     if others := sorted({row.unique_key for row in rows}.difference(moved)):
         # The shared lock of a duplicate push must not delay a retry.
-        locked = connection.execute(database.lock_shared(connection, _owners(tables, database)), {"ids": others})
+        shared = _owners(tables, database).with_for_update(read=True, skip_locked=True)
+        locked = connection.execute(shared, {"ids": others})
         owners |= {row.key: row.job_id for row in locked}
     undecided = {row.id for row in rows if owners.get(row.unique_key) != row.owner}
     return ReplacedJobs({row.id: row.owner for row in rows if row.is_replaced and row.id not in undecided}, undecided)

@@ -43,7 +43,7 @@ def read_setup(controller: Any) -> CommandSetup:
         raise NotConfigured(f"sqlqueue cannot run tasks in the pool {pool}: use prefork, threads, solo or gevent")
     if pool == "gevent" and not threads_are_greenlets():
         raise NotConfigured("the pool gevent needs the flag -P gevent, by which Celery patches Python early enough")
-    methods = {getattr(controller, "pool_start_method", "fork"), billiard.get_start_method()}
+    methods = {controller.pool_start_method, billiard.get_start_method()}
     forks = pool == "prefork" and methods == {"fork"} and CAN_FORK and not threads_are_greenlets()
     return CommandSetup(controller.hostname, pool, controller.time_limit, controller.soft_time_limit, forks)
 

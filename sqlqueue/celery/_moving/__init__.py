@@ -80,6 +80,6 @@ def _connection(app: Celery, url: str) -> kombu.Connection:
             return connection
     except (KeyError, ValueError):
         pass  # not chained: the error may quote a part of the password
-    except (ImportError, AttributeError) as error:  # some versions of Kombu use None for a missing module
+    except (ImportError, AttributeError) as error:  # Kombu may use None for a missing module
         raise NotConfigured(f"Kombu cannot load its client for this broker, so install that: {error}") from None
     raise OptionError(NO_BROKER_URL)

@@ -205,7 +205,6 @@ def test_only_the_fields_that_are_needed_to_restore_the_value_are_written(stored
     assert stored(annotation, value) == expected
 
 
-@pytest.mark.skipif(not hasattr(pydantic, "Tag"), reason="needs pydantic 2.5")
 def test_the_field_of_a_callable_discriminator_is_written(stored):
     members = Annotated[Cat, pydantic.Tag("cat")] | Annotated[Dog, pydantic.Tag("dog")]
     home = create_model("Home", pet=(Annotated[members, pydantic.Discriminator(lambda pet: dict(pet)["kind"])], ...))

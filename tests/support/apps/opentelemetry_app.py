@@ -7,9 +7,9 @@ import threading
 from pathlib import Path
 
 from celery import Celery
-from opentelemetry import _logs, metrics, trace
-from opentelemetry.sdk._logs import LoggerProvider
-from opentelemetry.sdk._logs.export import BatchLogRecordProcessor, ConsoleLogRecordExporter
+from opentelemetry import logs, metrics, trace
+from opentelemetry.sdk.logs import LoggerProvider
+from opentelemetry.sdk.logs.export import BatchLogRecordProcessor, ConsoleLogRecordExporter
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import ConsoleMetricExporter, PeriodicExportingMetricReader
 from opentelemetry.sdk.trace import TracerProvider
@@ -43,8 +43,8 @@ def tracer_provider(kind):
 
 trace.set_tracer_provider(tracer_provider("spans"))
 metrics.set_meter_provider(MeterProvider([PeriodicExportingMetricReader(noting("metrics", ConsoleMetricExporter), NEVER)]))
-_logs.set_logger_provider(LoggerProvider())
-_logs.get_logger_provider().add_log_record_processor(
+logs.set_logger_provider(LoggerProvider())
+logs.get_logger_provider().add_log_record_processor(
     BatchLogRecordProcessor(noting("logs", ConsoleLogRecordExporter), schedule_delay_millis=NEVER)
 )
 
@@ -58,7 +58,7 @@ attach(app, queue)
 def mail():
     with trace.get_tracer("shop").start_as_current_span("mail"):
         metrics.get_meter("shop").create_counter("mails").add(1)
-        _logs.get_logger("shop").emit(body="sent")
+        logs.get_logger("shop").emit(body="sent")
     note("ran", os.getpid())
 
 
