@@ -17,6 +17,7 @@ from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._model.threads import start_thread
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.health import Health
+from sqlqueue._worker.process.forced_exit import exit_now
 from sqlqueue._worker.settings import Hosting
 from sqlqueue._worker.worker import health_of
 from sqlqueue.cli.addresses import Address
@@ -111,7 +112,7 @@ class Runner:
                 raise
             self.abort()
             flush_before_exit()
-            os._exit(1)  # the thread of AsyncIO would keep the process alive, and the returned actors running
+            exit_now(1)  # the thread of AsyncIO would keep the process alive, and the returned actors running
         finally:
             self.abort()
 

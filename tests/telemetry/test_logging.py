@@ -7,7 +7,8 @@ from __future__ import annotations
 import io
 import json
 import logging
-import shutil
+import subprocess
+import sys
 import urllib.request
 from collections.abc import Callable
 
@@ -180,7 +181,7 @@ def test_the_metrics_of_handlers_are_served_and_summed(
 ) -> None:
     """H2 for metrics."""
     if has_directory:
-        monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(host.folder))
+        monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(host.folder / "new"))
     host.push("count")
     host.push("count_apart", {"die": True}, max_attempts=1)
     host.push("count_apart")
@@ -204,29 +205,26 @@ def scraper(worker: Program) -> Callable[[], dict[tuple[str, ...], float]]:
     return lambda: samples(urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode())
 
 
-def test_jobs_run_and_are_counted_after_the_temporary_directory_was_cleaned(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("options", ["", "--fork", "--processes 1 --max-jobs 2"])
+def test_counts_outlast_the_processes_that_made_them(host: Host, options: str) -> None:
+    worker = work(host, f"--metrics-port 0 --verbose {options}")
+    scrape = scraper(worker)
+    for count, (name, payload) in enumerate([("count_apart", {"die": True}), ("count", {})] * 2, 1):
+        worker.await_log(f"(done|failed) {host.push(name, payload, max_attempts=1)} {name}")
+        found = scrape()
+        assert (found["mails_total", "receipt"], found["sizes_count",], found["busy",]) == (count, count, 0)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="systemd runs on Linux")
+def test_the_temporary_directory_is_locked_against_cleaning_and_removed_at_the_end(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     (temporary := host.folder / "tmp").mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))
-    worker = work(host, "--processes 1 --metrics-port 0 --verbose")
-    scrape = scraper(worker)
+    worker = work(host, "--processes 1 --metrics-port 0")
     worker.await_workers()
-    for count, name in enumerate(("count", "count_apart", "count"), 1):  # a new file, a new process, and a file that is gone
-        scrape()
-        for directory in temporary.glob("sqlqueue-metrics-*"):
-            shutil.rmtree(directory)
-        host.push(name, max_attempts=1)
-        assert worker.await_log(r"(done|failed) \d count", count) == ["done"] * count
-        assert (scrape()["mails_total", "receipt"], scrape()["sizes_count",]) == (count, count)
+    [directory] = temporary.glob("sqlqueue-metrics-*")
+    assert subprocess.run(["flock", "--exclusive", "--nonblock", "--conflict-exit-code=9", directory, "true"], check=False).returncode == 9
     assert worker.stop() == 0
     assert not list(temporary.iterdir())
-
-
-def test_metrics_are_not_written_to_a_directory_that_another_user_has_put_in_place(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("TMPDIR", str(host.folder))
-    id = host.push("count", max_attempts=1)
-    worker = work(host, "--processes 1 --metrics-port 0 --stop-when-empty", "os.geteuid = lambda: os.getuid() + 1")
-    assert worker.wait() == 0
-    assert host.queue.failed.get(id).error_message.endswith("belongs to another user")
 
 
 GAUGES = """
@@ -255,10 +253,13 @@ def test_gauges_follow_their_multiprocess_mode(host: Host, options: str) -> None
         modes = ("all", "sum", "max", "min", "mostrecent")
         return [[[value for value, name in found if name == f"level_{live}{mode}"] for mode in modes] for live in ("", "live")]
 
+    def recent(own: int, children: int, newest: int) -> list[int]:
+        return [newest] if options else sorted([own, children])
+
     assert levels_after("here", level=5) == [[[5], [5], [5], [5], [5]]] * 2
-    assert levels_after("apart") == [[[0, 5], [5], [5], [0], [5]]] * 2
-    assert levels_after("apart", level=7, die=True) == [[[5, 7], [12], [7], [5], [7]], [[5], [5], [5], [5], [5]]]
-    assert levels_after("here", level=2) == [[[2, 7], [9], [7], [2], [2]], [[2], [2], [2], [2], [2]]]
+    assert levels_after("apart") == [[[0, 5], [5], [5], [0], recent(5, 0, 5)]] * 2
+    assert levels_after("apart", level=7, die=True) == [[[5, 7], [12], [7], [5], recent(5, 7, 7)], [[5], [5], [5], [5], [5]]]
+    assert levels_after("here", level=2) == [[[2, 7], [9], [7], [2], recent(2, 7, 2)], [[2], [2], [2], [2], [2]]]
 
 
 @pytest.mark.parametrize("options", ["", "--isolated"])

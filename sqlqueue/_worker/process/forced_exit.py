@@ -5,11 +5,13 @@ Ends a worker's process although Python would wait for threads that jobs have le
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 import sys
 import threading
 import time
 from collections.abc import Iterator
+from typing import NoReturn
 
 from sqlqueue._model.logs import log
 from sqlqueue._model.stalled_logs import is_log_stalled
@@ -17,7 +19,9 @@ from sqlqueue._model.telemetry.tracing import flush_before_exit
 from sqlqueue._model.threads import start_thread
 from sqlqueue._worker.policy.shutdown import STAGE_TIMEOUT
 
-__all__ = ["exiting_in_time"]
+__all__ = ["exit_now", "exiting_in_time"]
+
+FLUSH_SECONDS = 2.0  # how long a forced exit waits for the log
 
 
 @contextlib.contextmanager
@@ -51,6 +55,25 @@ def _exit_later(code: int) -> None:
         try:
             log.warning("exiting without waiting for these threads: %s", ", ".join(names))
             flush_before_exit()
-            sys.stdout.flush()
         finally:
-            os._exit(code)
+            exit_now(code)
+
+
+def exit_now(code: int) -> NoReturn:
+    """
+    End the process without waiting for other threads, and without waiting long for the log.
+    """
+    try:
+        start_thread("sqlqueue-flush", _flush).join(FLUSH_SECONDS)
+    except RuntimeError:  # no thread can be started, and a flush in this one could block
+        pass
+    finally:
+        os._exit(code)
+
+
+def _flush() -> None:
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()
+    logging.shutdown()
+    with contextlib.suppress(OSError, ValueError):
+        sys.stderr.flush()
