@@ -101,6 +101,8 @@ def test_the_metrics_of_children_are_served_and_what_forks_cannot_have_is_named(
         executor.submit(int).result()
         server = socket.create_server(("127.0.0.1", 0))
         client = socket.create_connection(server.getsockname())
+        cache, cache_client = socket.create_server("cache.sock", family=socket.AF_UNIX), socket.socket(socket.AF_UNIX)
+        cache_client.connect("cache.sock")
     """
     host.push("mail")
     worker = work_on(host, code, "--metrics-port 0")
@@ -110,4 +112,5 @@ def test_the_metrics_of_children_are_served_and_what_forks_cannot_have_is_named(
         assert b"mails_total 1.0" in page.read()
     assert worker.stop() == 0
     assert "has started (uploads_0)" in worker.log
-    assert "has left open (127.0.0.1:" in worker.log
+    [peers] = worker.await_log(r"has left open \((.*)\):")
+    assert sorted(peer.partition(":")[0] for peer in peers.split(", ")) == ["127.0.0.1", "cache.sock"]

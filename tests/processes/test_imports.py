@@ -27,6 +27,7 @@ with queue.begin() as session:
     greet.push(session, 1)
     greet.options(unique=True, ordered_by="key").push(session, 2)
 print(*[name for name in sys.modules if name.split(".")[0] == "sqlqueue"])
+assert "psutil" not in sys.modules
 """
 
 

@@ -4,6 +4,7 @@ A worker's life: how it starts, what it says, when it stops.
 
 from __future__ import annotations
 
+import errno
 import logging
 import threading
 from collections import Counter
@@ -283,6 +284,17 @@ def test_max_time_lets_the_running_job_finish(queue: Queue) -> None:
         worker.advance(1)
     assert worker.counts == {"done": 1}
     assert queue.pending() == 1
+
+
+def test_a_worker_goes_on_while_it_cannot_read_its_memory(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    def without_descriptors(process: object) -> None:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr("psutil.Process.memory_info", without_descriptors)
+    queue.job(name="job")(lambda: None).enqueue_now()
+    worker = Worker(queue, max_memory=100_000, stop_when_empty=True)
+    worker.run()
+    assert worker.summary.counts == {"done": 1}
 
 
 def test_max_memory(queue: Queue) -> None:
