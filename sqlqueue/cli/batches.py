@@ -10,11 +10,12 @@ from dataclasses import asdict
 import click
 
 from sqlqueue._admin.batch_queries import BatchInfo
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue
 
 from .app import Failure, open_queue, takes_database
 from .job_options import JOB_ID, takes_json, takes_limit
-from .output import add_to_total, format_time, plural, print_fields, print_json, print_table
+from .output import add_to_total, format_time, print_fields, print_json, print_table
 
 __all__ = ["batches"]
 

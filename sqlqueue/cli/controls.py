@@ -11,11 +11,12 @@ import click
 
 from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._consumer.deliveries import check_queues
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import parts_of
 
 from .app import Decorator, WrongUsage, open_queue, takes_database
 from .job_options import open_with_cutoff
-from .output import add_to_total, plural, printable
+from .output import add_to_total, printable
 
 takes_queues: Decorator = click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
 

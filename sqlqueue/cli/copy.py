@@ -8,10 +8,10 @@ import click
 
 from sqlqueue._admin.storage.copying import copy_queue
 from sqlqueue._database import missing_file
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 
 from .app import Failure, configure, find_queue, takes_database
-from .output import plural
 
 __all__ = ["copy"]
 

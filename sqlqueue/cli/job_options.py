@@ -10,12 +10,13 @@ from typing import Any, TypeVar
 import click
 
 from sqlqueue._database.queue_database import QueueDatabase
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import LockTimeout
 
 from ._types import QUEUE
 from .app import Decorator, Failure, open_whole_queue
-from .output import plural, reserve_stdout
+from .output import reserve_stdout
 from .shards import FIRST_ANSWER, HasShards
 
 __all__ = [

@@ -16,6 +16,7 @@ import click
 from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._database import missing_file
 from sqlqueue._model.jobs.options import check_queue_name
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.handing_back import HandBack
 from sqlqueue._tasks.moving import MovingLibrary, Report
@@ -23,7 +24,7 @@ from sqlqueue._tasks.moving import MovingLibrary, Report
 from ._types import choice
 from .app import Decorator, load_jobs, open_whole_queue, read_url, setting, split_list, takes_app, with_options
 from .errors import Failure, WrongUsage, in_one_line
-from .output import plural, print_lines
+from .output import print_lines
 from .task_apps import NO_LIBRARY, import_task_app
 
 __all__ = ["hand_back", "take_over"]

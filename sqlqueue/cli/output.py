@@ -1,5 +1,5 @@
 """
-Text for terminals: escapes, tables, ages.
+Text for terminals: escapes, tables, times.
 """
 
 from __future__ import annotations
@@ -26,9 +26,7 @@ __all__ = [
     "cut",
     "describe_progress",
     "first_line_of",
-    "format_age",
     "format_time",
-    "plural",
     "print_fields",
     "print_json",
     "print_lines",
@@ -114,26 +112,6 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]], *, numbers: Ite
             for n, (cell, width) in enumerate(zip(line, widths, strict=True))
         ]
         yield "  ".join(cells).rstrip()
-
-
-def plural(count: int, noun: str) -> str:
-    """
-    Write a count with its noun: 1 job, 2 jobs.
-    """
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
-def format_age(seconds: float) -> str:
-    """
-    Write a duration in its two largest units: 3 m 12 s.
-    """
-    left = max(int(seconds), 0)
-    parts: list[str] = []
-    for size, unit in ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s")):
-        count, left = divmod(left, size)
-        if count or parts:
-            parts.append(f"{count} {unit}")
-    return " ".join(parts[:2]) or "0 s"
 
 
 def format_time(moment: datetime | None) -> str:

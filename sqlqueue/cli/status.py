@@ -11,12 +11,13 @@ from dataclasses import asdict
 
 import click
 
-from sqlqueue._admin.jobs.display import format_duration
+from sqlqueue._admin.jobs.display import format_age, format_duration
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.report_cache import MAX_CACHE_SECONDS
 from sqlqueue._admin.workers.worker_rows import WorkerInfo
 from sqlqueue._consumer.consumer import host_name
+from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.upkeep.heartbeat import MAX_LISTED
 
@@ -25,9 +26,7 @@ from .job_options import takes_json
 from .output import (
     add_to_total,
     cut,
-    format_age,
     format_time,
-    plural,
     print_json,
     print_lines,
     printable,

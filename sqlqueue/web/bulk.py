@@ -27,9 +27,10 @@ from sqlqueue._model.logs import log
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import Reason
 from sqlqueue._model.text.parsing import parse_timestamp
+from sqlqueue._model.text.wording import plural
 from sqlqueue.errors import LockTimeout, OptionError
 
-from .format import plural, with_notes
+from .format import with_notes
 from .problems import ERRORS, Unchanged, report_error
 from .selections import MAX_SELECTED, pack_ids, unpack_ids
 from .view import FILTER_FIELDS, PAGE_SIZE, Rendering, View

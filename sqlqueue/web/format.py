@@ -27,9 +27,10 @@ from sqlqueue._admin.jobs.display import (
 )
 from sqlqueue._admin.jobs.error_lines import format_message
 from sqlqueue._model.text.public_names import with_public_names
+from sqlqueue._model.text.wording import plural
 from sqlqueue._schedules.rules import format_in_zone
 
-__all__ = ["FILTERS", "escape_overrides", "plural", "with_notes"]
+__all__ = ["FILTERS", "escape_overrides", "with_notes"]
 
 OVERRIDES = re.compile("[\u202a-\u202e\u2066-\u2069]")  # they change the direction of the text that follows them
 
@@ -50,13 +51,6 @@ def _exact(value: object) -> Markup:
 
 def _moment(value: datetime | None) -> str:
     return "–" if value is None else value.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")
-
-
-def plural(count: int, noun: str) -> str:
-    """
-    Write a count with its noun: 1 job, 2,000 jobs.
-    """
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _dotted(name: str) -> Markup:

@@ -25,11 +25,11 @@ from sqlalchemy import Engine, create_engine, make_url
 import sqlqueue
 from sqlqueue import Queue
 from sqlqueue.cli.app import WrongUsage
-from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
+from sqlqueue.cli.output import cut, first_line_of, printable, table
 from sqlqueue.install import render_sql
 from tests.support.cli import directory, done, refused, run
 from tests.support.extras import hint_for
-from tests.support.internals import OFFLINE_URLS, database_engines, tables_of
+from tests.support.internals import OFFLINE_URLS, database_engines, format_age, tables_of
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, held_at, push
@@ -344,7 +344,7 @@ def test_status_counts_what_each_queue_holds(directory: Path, database: Database
     queue.claim("high", limit=2)
     lines = done("status", "--url", database.url).splitlines()
     assert lines[0].split() == ["queue", "pending", "running", "delayed", "retrying", "blocked", "total", "oldest", "due"]
-    assert re.fullmatch(r"default +1 +0 +1 +0 +0 +2 +3 d 0 h", lines[1])
+    assert re.fullmatch(r"default +1 +0 +1 +0 +0 +2 +3 d", lines[1])
     assert re.fullmatch(r"high +1 +2 +0 +0 +0 +3 +\d+ s", lines[2])
     assert lines[3].split() == ["(total)", "2", "2", "1", "0", "0", "5"]
     assert lines[4:] == ["1 failed: sqlqueue failed list", "no workers"]
@@ -811,9 +811,9 @@ def test_lines_are_cut_to_the_columns_that_a_terminal_has() -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "text"), [(-3, "0 s"), (0.9, "0 s"), (12, "12 s"), (192.5, "3 m 12 s"), (3600, "1 h 0 m"), (93_784, "1 d 2 h")]
+    ("seconds", "text"), [(-3, "0 s"), (0.4, "0 s"), (119, "119 s"), (192.5, "3 min"), (3600, "60 min"), (93_784, "26 h")]
 )
-def test_an_age_has_its_two_largest_units(seconds: float, text: str) -> None:
+def test_an_age_has_the_largest_unit_that_fits_twice(seconds: float, text: str) -> None:
     assert format_age(seconds) == text
 
 

@@ -20,6 +20,7 @@ import pytest
 from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import report_cache
 from sqlqueue._admin.failed import failed_queries as failed_jobs
+from sqlqueue._admin.jobs.display import format_age
 from sqlqueue._admin.storage.pruning import prune_keys
 from sqlqueue._admin.storage.reencryption import reencrypt
 from sqlqueue._admin.storage.step_sweeps import StepSweeps
@@ -301,6 +302,7 @@ __all__ = [
     "finder",
     "fleet_policy",
     "forks",
+    "format_age",
     "from_json",
     "group_member",
     "group_messages",

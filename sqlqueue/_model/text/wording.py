@@ -1,12 +1,12 @@
 """
-How messages name types and durations.
+How messages name types, counts and durations.
 """
 
 from __future__ import annotations
 
 from itertools import takewhile
 
-__all__ = ["class_name", "duration_text", "plain_number", "range_text", "type_name"]
+__all__ = ["class_name", "duration_text", "plain_number", "plural", "range_text", "type_name"]
 
 DAY = 86_400
 YEAR = 365.25 * DAY
@@ -42,6 +42,13 @@ def plain_number(number: float) -> str:
     A number with at most six decimals, and never with an exponent.
     """
     return f"{number:.6f}".rstrip("0").removesuffix(".")
+
+
+def plural(count: int, noun: str) -> str:
+    """
+    Write a count with its noun: 1 job, 2,000 jobs.
+    """
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def duration_text(seconds: float) -> str:

@@ -59,7 +59,7 @@ def test_many_ids_are_changed_in_groups_and_the_missing_ones_are_named(queue, en
         result = run("failed", command, "--id", ",".join(map(str, [10**12, *reversed(ids)])), *url)
     finally:
         sa.event.remove(sa.Engine, "commit", count)
-    assert (result.exit_code, result.stdout) == (1, f"1099 jobs {past}\n")
+    assert (result.exit_code, result.stdout) == (1, f"1,099 jobs {past}\n")
     assert result.stderr.splitlines() == [
         f"500 of 1101 ids: 499 jobs {past} so far",
         f"1000 of 1101 ids: 999 jobs {past} so far",
