@@ -141,7 +141,7 @@ def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Itera
     elif pool not in ("prefork", *IN_THREADS):
         log.warning("the pool %s is not used: tasks run in child processes, as with prefork", conf.worker_pool)
     for setting in SETTINGS_OF_THE_COMMAND:
-        if conf.get(setting) not in (None, DEFAULTS[setting]):
+        if conf.get(setting) not in (None, DEFAULTS.get(setting)):
             yield f"Celery's setting {setting} has no effect here"
     for name in SIGNALS_OF_THE_COMMAND:
         if getattr(signals, name).receivers:
