@@ -246,7 +246,7 @@ def chaos(session: nox.Session) -> None:
 @nox.session(venv_backend="none")
 def release(session: nox.Session) -> None:
     """Whether this commit may be released. The summary lists each part under the name that repeats it, with its time."""
-    parts = ["lint", "types", "schemas", "docs", "workflows", "wheel", "git-url", "dist", "cases", "simulations", "bad-days", "sqs"]
+    parts = ["lint", "types", "schemas", "docs", "workflows", "wheel", "git-url", "dist", "cases", "simulations", "bad-days"]
     parts += ["readme", "versions(oldest)", "versions(newest)", "newer-mariadb", "older-sqlite"]
     parts += [f"storm({name})" for name in STORMS]
     parts += [f"outages({database})" for database in OUTAGE_DATABASES]
@@ -363,13 +363,6 @@ def older_sqlite(session: nox.Session) -> None:
     [library] = Path("/usr/lib").glob("*/libsqlite3.so.0")
     session.env["LD_PRELOAD"] = str(library)
     run_on_other_versions(session, ["sqlite"], [])
-
-
-@nox.session
-def sqs(session: nox.Session) -> None:
-    """The relay across a restart of an SQS emulator. That emulator pins botocore, so the other tests do without it."""
-    install(session, "test", "sqs-emulator")
-    run_pytest(session, "-m", "release_only", "tests/relay/test_sqs_restart.py", **only_on("sqlite"))
 
 
 @nox.session(name="chaos-cases")

@@ -2,8 +2,8 @@
 `queue.batches`: read the progress of batches, and change them while they run.
 """
 
-import builtins
 import asyncio
+import builtins
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any
 

@@ -2,8 +2,6 @@
 What to tell an operator about an error of the database.
 """
 
-from __future__ import annotations
-
 from sqlalchemy.exc import StatementError
 
 from sqlqueue.errors import UnusableDatabase

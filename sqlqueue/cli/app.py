@@ -57,9 +57,9 @@ __all__ = [
     "with_options",
 ]
 
-Decorator: TypeAlias = Callable[[Any], Any]
-Lookup: TypeAlias = Callable[[re.Match[str], str], App]
-Needs: TypeAlias = Literal["url", "database", "tables"]
+type Decorator = Callable[[Any], Any]
+type Lookup = Callable[[re.Match[str], str], App]
+type Needs = Literal["url", "database", "tables"]
 
 PREFIX = "sqlqueue_"
 LOADED_APP = "sqlqueue.app"
