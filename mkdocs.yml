@@ -69,7 +69,6 @@ nav:
       - operations/recovery.md
       - operations/migrations.md
       - operations/upgrading.md
-      - operations/upgrading-older.md
       - operations/monitoring.md
       - operations/on-call.md
       - operations/logging.md

@@ -3,7 +3,6 @@ Each pattern of the manual keeps its page's promise on each kind of bad day. See
 """
 
 import re
-import sys
 
 import pytest
 
@@ -16,21 +15,20 @@ from tests.support.releases import TODAY
 
 WITH_SESSIONS = [pattern.job for pattern in PATTERNS if pattern.has_session]
 WRONG_IN_0_7 = [
-    ("scoped", "error", "another run has committed"),
-    ("scoped_chunks", "error", "another run has committed"),
-    ("isolated", "error", "another run has committed"),
-    ("lost_in_a_step", "outage", "done without all its work"),
-    ("lost_in_a_pool", "outage", "done without all its work"),
-    ("lost_before_a_checkpoint", "outage", "done without all its work"),
-    ("at_most_once_until_lost", "outage", "has repeated an effect"),
-    ("saga", "restart", "are compensated"),
-    ("saga_async", "restart", "are compensated"),
-    ("transactional_core", "restart", "failed without a reason"),
-    ("at_most_once_with_a_session", "restart", "failed without a reason"),
-    ("at_most_once", "deploy", "failed without a reason"),
-    ("caught_error", "error", "ended before it was halfway"),
-    ("steps_at_once", "error", "failed without a reason"),
-    *([("shared_client", "error", "jobs are stuck")] if sys.version_info < (3, 13) else []),
+    ("scoped", "error"),
+    ("scoped_chunks", "error"),
+    ("isolated", "error"),
+    ("lost_in_a_step", "outage"),
+    ("lost_in_a_pool", "outage"),
+    ("lost_before_a_checkpoint", "outage"),
+    ("at_most_once_until_lost", "outage"),
+    ("saga", "restart"),
+    ("saga_async", "restart"),
+    ("transactional_core", "restart"),
+    ("at_most_once_with_a_session", "restart"),
+    ("at_most_once", "deploy"),
+    ("caught_error", "error"),
+    ("steps_at_once", "error"),
 ]
 WRONG_IN_1_0 = [
     ("own_scoped_session", "error", "another run has committed"),
@@ -39,7 +37,7 @@ WRONG_IN_1_0 = [
     ("stopping_in_a_step", "deploy", "done without all its work"),
     ("at_most_once_until_stopping", "deploy", "done without all its work"),
 ]
-WRONG_BEFORE = [*(("0.7", *cell) for cell in WRONG_IN_0_7), *(("1.0", *cell) for cell in WRONG_IN_1_0)]
+WRONG_BEFORE = [*WRONG_IN_0_7, *(cell[:2] for cell in WRONG_IN_1_0)]
 
 
 @pytest.fixture
@@ -79,7 +77,7 @@ def test_a_session_survives_it_on_sqlite(survive, job, day):
 
 
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize(("job", "day"), [cell[1:3] for cell in WRONG_BEFORE])
+@pytest.mark.parametrize(("job", "day"), WRONG_BEFORE)
 def test_the_cells_that_were_wrong_in_a_release_are_right(survive, job, day):
     survive(job, day)
 
@@ -87,10 +85,10 @@ def test_the_cells_that_were_wrong_in_a_release_are_right(survive, job, day):
 @pytest.mark.release_only
 @pytest.mark.compatibility
 @pytest.mark.databases("postgresql")
-@pytest.mark.parametrize(("release", "job", "day", "violation"), WRONG_BEFORE)
-def test_the_ledger_notices_them_in_that_release(survive, built, release, job, day, violation):
+@pytest.mark.parametrize(("job", "day", "violation"), WRONG_IN_1_0)
+def test_the_ledger_notices_them_in_1_0(survive, built, job, day, violation):
     with pytest.raises(AssertionError, match=violation):
-        survive(job, day, built(release), patience=20)
+        survive(job, day, built("1.0"), patience=20)
 
 
 def test_each_row_names_a_section_of_the_manual():

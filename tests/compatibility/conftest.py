@@ -1,8 +1,8 @@
 import pytest
 
-from tests.compatibility.cases import CASES
+from tests.support.releases import LAST_RELEASE
 
 
-@pytest.fixture(params=CASES)
-def release(request, built):
-    return built(request.param)
+@pytest.fixture
+def last_release(built):
+    return built(LAST_RELEASE)

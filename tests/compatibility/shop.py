@@ -1,10 +1,8 @@
 """
-An application that runs on every release. `python shop.py FUNCTION` calls a function and prints its result as JSON.
+An application that runs on every release. The dumps have what `fill` has stored, so `finish` has to go on reading that.
 """
 
-import json
 import os
-import sys
 import time
 from collections import Counter
 from dataclasses import dataclass
@@ -238,7 +236,3 @@ def stored_rows(table):
 def labels_written():
     with queue.begin() as session:
         return list(session.scalars(sa.select(runs.c.label).order_by(runs.c.began)))
-
-
-if __name__ == "__main__":
-    print(json.dumps(globals()[sys.argv[1]]()))

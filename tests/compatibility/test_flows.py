@@ -1,17 +1,19 @@
 """
-Suspended and parked jobs, stored errors, signals, mailboxes and tasks pass between a release and today's code, in both directions.
+Suspended and parked jobs, stored errors, signals, mailboxes and tasks pass from each release to today's code, and back to the last.
 """
 
 import pytest
 
-from sqlqueue import migrations
+from tests.compatibility.dumps import load
 from tests.support.releases import TODAY, releases_since
 
-CASES = [(program, name) for program, first in {"flows": "0.5", "waiters": "0.6"}.items() for name in releases_since(first)]
-TABLES = ["new tables"] if migrations.VERSION == 4 else ["old tables", "new tables"]
-"""These releases have version 4 of the tables. Until there is a later one, both cases are the same."""
-pytestmark = [pytest.mark.compatibility, pytest.mark.parametrize(("program", "name"), CASES)]
+pytestmark = pytest.mark.compatibility
 
+CASES = [
+    pytest.param(program, release, id=f"{program}-{release}")
+    for program, first in {"flows": "0.5", "waiters": "0.6"}.items()
+    for release in releases_since(first)
+]
 FILLED = {
     "flows": [
         "begun",
@@ -60,27 +62,27 @@ FINISHED_WAITERS = {
 FINISHED = {"flows": FINISHED_FLOWS, "waiters": FINISHED_WAITERS}
 
 
-@pytest.mark.parametrize("tables", TABLES)
-def test_today_finishes_what_a_release_has_begun(fresh_database, built, program, name, tables):
-    url, release = fresh_database.url, built(name)
-    release.sqlqueue("migrate", url=url)
-    assert release.call(program, "fill", url) == FILLED[program]
-    if tables == "new tables":
-        TODAY.sqlqueue("migrate", url=url)
-    assert TODAY.call(program, "finish", url) == FINISHED[program]
+@pytest.mark.sampled
+@pytest.mark.parametrize(("program", "release"), CASES)
+def test_today_finishes_what_a_release_has_begun(fresh_database, program, release):
+    assert load(release, program, fresh_database) == FILLED[program]
+    TODAY.sqlqueue("migrate", url=fresh_database.url)
+    assert TODAY.call(program, "finish", fresh_database.url) == FINISHED[program]
 
 
 @pytest.mark.any_database
-@pytest.mark.parametrize("tables", TABLES)
-def test_a_release_finishes_what_today_has_begun(fresh_database, built, program, name, tables):
-    url, release = fresh_database.url, built(name)
-    (TODAY if tables == "new tables" else release).sqlqueue("migrate", url=url)
-    assert TODAY.call(program, "fill", url) == FILLED[program]
-    assert release.call(program, "finish", url) == FINISHED[program]
-
-
-def test_the_producers_and_workers_of_a_release_run_on_the_newest_tables(fresh_database, built, program, name):
-    url, release = fresh_database.url, built(name)
+@pytest.mark.parametrize("program", FILLED)
+def test_the_last_release_finishes_what_today_has_begun(fresh_database, last_release, program):
+    url = fresh_database.url
     TODAY.sqlqueue("migrate", url=url)
-    assert release.call(program, "fill", url) == FILLED[program]
-    assert release.call(program, "finish", url) == FINISHED[program]
+    assert TODAY.call(program, "fill", url) == FILLED[program]
+    assert last_release.call(program, "finish", url) == FINISHED[program]
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("program", FILLED)
+def test_the_producers_and_workers_of_the_last_release_run_on_the_newest_tables(fresh_database, last_release, program):
+    url = fresh_database.url
+    TODAY.sqlqueue("migrate", url=url)
+    assert last_release.call(program, "fill", url) == FILLED[program]
+    assert last_release.call(program, "finish", url) == FINISHED[program]

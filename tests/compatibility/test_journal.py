@@ -1,5 +1,5 @@
 """
-Release 0.3 meets order keys and limits that today's workers have moved into the journal.
+The last release meets order keys and limits that today's workers have moved into the journal.
 """
 
 from functools import partial
@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.support.internals import claim_as_worker, find_limits, registry_of, tables_of
+from tests.support.internals import claim_as_worker, find_limits, registry_of
 from tests.support.old_snapshot import forwarded, look, old_snapshot
 from tests.support.workers import push
 
@@ -23,8 +23,7 @@ queue.drain()
 """
 
 
-@pytest.mark.parametrize("ending", ["today's worker goes on", "today's worker is gone"])
-def test_it_runs_nothing_beside_their_holders_and_no_job_is_left_behind(fresh_database, built, ending):
+def test_it_runs_nothing_beside_their_holders_and_no_job_is_left_behind(fresh_database, last_release):
     url, engine = fresh_database.url, sa.create_engine(fresh_database.url, isolation_level="AUTOCOMMIT")
     with Queue(url) as queue, old_snapshot(url):
         queue.metadata.create_all(engine)
@@ -41,18 +40,9 @@ def test_it_runs_nothing_beside_their_holders_and_no_job_is_left_behind(fresh_da
         assert len(forwarded(engine, queue)) == 3
         push(queue, "limited"), push(queue, "ordered")
 
-        assert built("0.3").python("-c", WORK, url=url) == ""
+        assert last_release.python("-c", WORK, url=url) == ""
 
         for job in running:
             queue.complete(job)
-        if ending == "today's worker is gone":
-            controls = tables_of(queue).controls
-            with engine.connect() as connection:  # the fence runs out
-                connection.execute(sa.update(controls).where(controls.c.name.like("stopping:%")).values(value="0"))
-            assert sorted(built("0.3").python("-c", WORK, url=url).split()) == ["limited", "ordered"]
-        else:
-            with Queue(url) as other:  # like a worker that has noticed release 0.3
-                other.job(name="limited", limit=1)(lambda: None)
-                other.job(name="ordered")(lambda: None)
-                other.drain()
+        assert sorted(last_release.python("-c", WORK, url=url).split()) == ["limited", "ordered"]
         assert (queue.pending(), forwarded(engine, queue)) == (0, [])

@@ -1,5 +1,5 @@
 """
-A worker of a release and one of today drain backlogs together, before and after the tables are migrated under them.
+A worker of the last release and one of today drain backlogs together, before and after the tables are migrated under them.
 """
 
 import itertools
@@ -10,7 +10,6 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.cases import CASES
 from tests.support.releases import TODAY
 from tests.support.workers import eventually
 
@@ -28,11 +27,10 @@ def push_backlog(queue, numbers):
             queue.push_named(session, "broken", {}, max_attempts=3)
 
 
-@pytest.mark.parametrize("name", CASES[1:])
-def test_limits_order_and_schedules_hold_through_a_rolling_upgrade(fresh_database, built, name):
-    url, old = fresh_database.url, built(name)
+def test_limits_order_and_schedules_hold_through_a_rolling_upgrade(fresh_database, last_release):
+    url, old = fresh_database.url, last_release
     old.sqlqueue("migrate", url=url)
-    old.shop("create_runs", url)
+    old.call("shop", "create_runs", url)
     engine = sa.create_engine(url, connect_args={"timeout": 60} if fresh_database.name == "sqlite" else {})
 
     def runs(*kinds):

@@ -1,5 +1,5 @@
 """
-Workers of earlier releases meet the jobs that today's worker has parked for a throttle, or behind a replaced job.
+A worker of the last release meets the jobs that today's worker has parked for a throttle, or behind a replaced job.
 """
 
 import pytest
@@ -12,7 +12,7 @@ from tests.support.rows import jobs_in, keys_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
 
-pytestmark = [pytest.mark.compatibility, pytest.mark.sampled]
+pytestmark = pytest.mark.compatibility
 
 WORK = """
 import os, sqlqueue
@@ -27,10 +27,9 @@ queue.drain()
 """
 
 
-@pytest.mark.parametrize("release", ["0.3", "0.4", "0.5"])
-def test_the_rate_holds_between_them_and_no_job_is_stranded_after_a_rollback(fresh_database, built, release):
+def test_the_rate_holds_between_them_and_no_job_is_stranded_after_a_rollback(fresh_database, last_release):
     def older_worker():
-        return sorted(built(release).python("-c", WORK, url=url).split())
+        return sorted(last_release.python("-c", WORK, url=url).split())
 
     def broken():
         raise ConnectionError
@@ -47,8 +46,9 @@ def test_the_rate_holds_between_them_and_no_job_is_stranded_after_a_rollback(fre
         assert queue.drain().counts == {"done": 1, "failed": 1, "released": 4}
         assert len(queue.find(state="blocked")) == 5
 
-        assert older_worker() == ["replacing"], "it does not know that this job has to wait"
+        assert older_worker() == []
         queue.complete(running)
+        assert older_worker() == ["replacing"]
         Clock(queue).advance(hours=1, seconds=1)
         assert older_worker() == ["paused", "rated"]
 
@@ -61,9 +61,9 @@ def test_the_rate_holds_between_them_and_no_job_is_stranded_after_a_rollback(fre
         assert {key.partition(":")[0] for key in keys_in(observer, queue)} <= {"rate", "exceptions"}
 
 
-def test_workers_of_0_6_and_of_today_end_each_others_rests(fresh_database, built):
+def test_they_end_each_others_rests(fresh_database, last_release):
     def older_worker():
-        return len(built("0.6").python("-c", WORK, url=url).split())
+        return len(last_release.python("-c", WORK, url=url).split())
 
     def todays_worker():
         with SteppedWorker(queue) as worker:

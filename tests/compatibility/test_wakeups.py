@@ -1,5 +1,5 @@
 """
-Today's workers and producers beside those of earlier releases, whose notifications name no worker.
+Today's workers and producers beside those of the last release.
 """
 
 from contextlib import ExitStack
@@ -12,7 +12,7 @@ from tests.support.internals import Idle, News, own_database, tables_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, eventually, push
 
-pytestmark = [pytest.mark.compatibility, pytest.mark.parametrize("release", ["0.4", "0.5"])]
+pytestmark = pytest.mark.compatibility
 
 BEGINNING = """
 import os, sqlqueue
@@ -41,28 +41,28 @@ def fresh_queue(fresh_database):
 
 
 @pytest.mark.databases("postgresql")
-def test_an_older_producer_wakes_the_worker_whose_turn_it_is(fresh_queue, fresh_database, built, release):
+def test_an_older_producer_wakes_the_worker_whose_turn_it_is(fresh_queue, fresh_database, last_release):
     with SteppedWorker(fresh_queue, listens=True) as worker:
         worker.advance(0)
-        built(release).python("-c", PUSH, url=fresh_database.url)
-        assert worker.services.listener.wait(PATIENCE, for_pushes=True, known=News.NONE) is News.FOR_ANY
+        last_release.python("-c", PUSH, url=fresh_database.url)
+        assert worker.services.listener.wait(PATIENCE, for_pushes=True, known=News.NONE) is News.FOR_US
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_an_older_release_lists_the_queues_of_workers_that_take_turns(fresh_queue, fresh_database, built, release):
+def test_an_older_release_lists_the_queues_of_workers_that_take_turns(fresh_queue, fresh_database, last_release):
     with ExitStack() as stack:
         workers = [stack.enter_context(SteppedWorker(fresh_queue, queues)) for queues in (None, None, "mail", "mail")]
         for worker in workers:
             worker.advance(2)
             assert worker.services.listener.idle is Idle.POLLING
-        listed = built(release).python("-c", LIST, url=fresh_database.url)
+        listed = last_release.python("-c", LIST, url=fresh_database.url)
     assert listed.strip() == "[(), (), ('mail',), ('mail',)]"
 
 
 @pytest.mark.databases("postgresql")
-def test_a_notification_that_names_a_worker_wakes_an_older_one(fresh_queue, fresh_database, built, release):
+def test_a_notification_that_names_a_worker_wakes_an_older_one(fresh_queue, fresh_database, last_release):
     is_asleep = sa.select(tables_of(fresh_queue).workers.c.asleep)
-    with built(release).start("-c", WORK, url=fresh_database.url) as older:
+    with last_release.start("-c", WORK, url=fresh_database.url) as older:
         for _ in range(3):
             eventually(lambda: own_database(fresh_queue).read(lambda connection: connection.scalar(is_asleep)))
             push(fresh_queue, "job")

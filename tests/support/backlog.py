@@ -1,12 +1,7 @@
 """
 Runs jobs of every kind in front of a backlog that PostgreSQL has not counted, and finds the statements that read too much for it.
-
-It uses public names only, so that released versions can run it: python backlog.py HISTORY, with SQLQUEUE_URL.
 """
 
-import json
-import os
-import sys
 import time
 from contextlib import contextmanager
 
@@ -153,7 +148,3 @@ def costly_statements(url, history):
             worker.stop()
     assert len(ran) >= runs
     return costly
-
-
-if __name__ == "__main__":
-    print(json.dumps(costly_statements(os.environ["SQLQUEUE_URL"], sys.argv[1])))

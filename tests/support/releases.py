@@ -1,5 +1,5 @@
 """
-The released commits, and how to run them. A new release needs only a line in `RELEASES`.
+The released commits, and how to run them. Tests run only the last one. Of the others they have dumps: see `tests/compatibility/freeze.py`.
 """
 
 import json
@@ -49,14 +49,11 @@ class Release:
     def sqlqueue(self, *arguments, **options):
         return self.python("-m", "sqlqueue", *arguments, **options)
 
-    def call(self, program, function, url):
+    def call(self, program, function, url, *arguments, prelude=""):
         """Call a function of a module in tests/compatibility, and return its result."""
-        code = f"import json, sys; sys.path.append('.'); import {program}; print(json.dumps({program}.{function}()))"
+        call = f"{program}.{function}(*{arguments!r})"
+        code = f"{prelude}\nimport json, sys; sys.path.append('.'); import {program}; print(json.dumps({call}))"
         return json.loads(self.python("-c", code, url=url))
-
-    def shop(self, function, url):
-        """Call a function of tests/compatibility/shop.py, and return its result."""
-        return json.loads(self.python("shop.py", function, url=url))
 
 
 TODAY = Release("today", ROOT, ROOT)
@@ -68,9 +65,10 @@ def releases_since(first):
 
 
 def build_once(name, folder):
-    """The first process that needs a release builds it, and the others wait."""
+    """The first process that needs the release builds it, and the others wait."""
     import fcntl  # not on Windows
 
+    assert name == LAST_RELEASE, f"tests build only the last release: use a dump of {name}"
     folder.mkdir(exist_ok=True)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,5 +1,5 @@
 """
-Release 0.5 runs the jobs that a newer operator has changed or woken, and reads the records that a newer worker keeps.
+The last release runs the jobs that a newer operator has changed or woken, and reads the records that a newer worker keeps.
 """
 
 from typing import Annotated
@@ -37,8 +37,8 @@ def queue(fresh_database):
 
 
 @pytest.fixture
-def old(fresh_database, built):
-    return lambda code: built("0.5").python("-c", OLD + code, url=fresh_database.url)
+def old(fresh_database, last_release):
+    return lambda code: last_release.python("-c", OLD + code, url=fresh_database.url)
 
 
 def test_it_runs_a_job_with_changed_arguments_and_an_ended_sleep(queue, old):

@@ -1,0 +1,9 @@
+CREATE TABLE shop_jobs ( id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, queue VARCHAR(80) NOT NULL, name VARCHAR(190) NOT NULL, payload TEXT NOT NULL, priority INTEGER NOT NULL, fair_by VARCHAR(190) NOT NULL, ordered_by VARCHAR(190), attempts INTEGER NOT NULL, max_attempts INTEGER NOT NULL, unique_key VARCHAR(190), due_at DATETIME NOT NULL, deadline DATETIME, headers TEXT, chain TEXT, batch_id BIGINT, created_at DATETIME NOT NULL, available_at DATETIME NOT NULL, reserved_until DATETIME, reserved_by VARCHAR(190), reserved_token VARCHAR(64), last_error TEXT );
+CREATE INDEX shop_jobs_ready ON shop_jobs (queue, priority, fair_by, available_at, id);
+CREATE TABLE shop_failed_jobs ( id INTEGER NOT NULL, queue VARCHAR(80) NOT NULL, name VARCHAR(190) NOT NULL, payload TEXT NOT NULL, priority INTEGER NOT NULL, fair_by VARCHAR(190) NOT NULL, ordered_by VARCHAR(190), attempts INTEGER NOT NULL, max_attempts INTEGER NOT NULL, unique_key VARCHAR(190), due_at DATETIME NOT NULL, deadline DATETIME, headers TEXT, chain TEXT, batch_id BIGINT, created_at DATETIME NOT NULL, reason VARCHAR(64) NOT NULL, error_class VARCHAR(255), error_message TEXT, traceback TEXT, token VARCHAR(64), worker VARCHAR(190), failed_at DATETIME NOT NULL, PRIMARY KEY (id) );
+CREATE INDEX shop_failed_jobs_queue ON shop_failed_jobs (queue, failed_at);
+CREATE INDEX shop_failed_jobs_failed_at ON shop_failed_jobs (failed_at);
+CREATE TABLE shop_keys ( "key" VARCHAR(190) NOT NULL, job_id BIGINT, owner VARCHAR(64), count INTEGER, expires_at DATETIME, PRIMARY KEY ("key") );
+CREATE INDEX shop_keys_expires_at ON shop_keys (expires_at);
+CREATE TABLE shop_workers ( id VARCHAR(190) NOT NULL, queues TEXT NOT NULL, since DATETIME NOT NULL, heartbeat DATETIME NOT NULL, asleep BOOLEAN NOT NULL, PRIMARY KEY (id) );
+CREATE TABLE shop_controls ( name VARCHAR(190) NOT NULL, value TEXT, created_at DATETIME NOT NULL, PRIMARY KEY (name) );
