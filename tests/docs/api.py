@@ -169,7 +169,7 @@ def attribute(one):
     label = f"`{one.name}`"
     if is_enum(one.parent):
         label = f"`{one.name} = {source(one.value)}`"
-    elif one.annotation:
+    elif one.annotation and str(one.annotation) != "Final":
         label += f" (`{source(one.annotation)}`)"
     return item(label, one.docstring.value if one.docstring else "")
 
@@ -191,7 +191,9 @@ def is_unpacked(parameter):
 
 def class_definition(one):
     bases = ", ".join(source(base) for base in one.bases if is_public_base(base))
-    head = f"class {one.name}({bases}):" if bases else f"class {one.name}:"
+    variables = [f"{'**' if each.kind.name == 'param_spec' else ''}{each.name}" for each in one.type_parameters]
+    name = f"{one.name}[{', '.join(variables)}]" if variables else one.name
+    head = f"class {name}({bases}):" if bases else f"class {name}:"
     constructor = one.members.get("__init__")
     is_handwritten = constructor is not None and constructor.lineno
     if one.name in CONSTRUCTED or (is_handwritten and one.name not in RECEIVED):
