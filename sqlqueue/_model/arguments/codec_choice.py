@@ -50,7 +50,7 @@ def is_untyped(annotation: Any) -> bool:
 
 
 def _allowed_by(variable: TypeVar) -> Any:
-    allowed = Union[variable.__constraints__ or variable.__bound__ or Any]  # noqa: UP007  # a tuple of members
+    allowed: Any = Union[variable.__constraints__ or variable.__bound__ or Any]  # noqa: UP007  # a tuple of members
     return evaluate(allowed, getattr(sys.modules.get(variable.__module__), "__dict__", {}))
 
 

@@ -775,6 +775,7 @@ def test_a_job_that_keeps_moving_out_of_the_way_is_still_counted(app, reencrypt)
         elif "failed_jobs" in statement and "sqlqueue_jobs" not in statement:
             first.queue.failed.retry(id=id)
 
+    own_database(rotated.queue).refuse_old_tables()  # now, as SQLite would let no job move during that read
     sa.event.listen(own_database(rotated.queue).engine, "before_cursor_execute", dodge)
     assert "is still needed by 1 row" in reencrypt(rotated, code=1)
 
