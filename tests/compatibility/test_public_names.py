@@ -87,7 +87,7 @@ import sqlqueue
 
 def functions_of(value):
     if isinstance(value, type):
-        members = (member for kind in value.__mro__ if kind.__module__.startswith("sqlqueue") for member in vars(kind).items())
+        members = (member for kind in value.__mro__ if kind.__module__.startswith("sqlqueue") for member in [*vars(kind).items()])
         for name, member in members:
             if not name.startswith("_") or name in ("__init__", "__call__"):
                 for holder in ("fget", "func", "__func__"):
