@@ -9,7 +9,7 @@ from sqlqueue.errors import UnusableDatabase
 from .errors import ErrorKind, first_line, kind_of
 from .versions import HOW_TO_MIGRATE
 
-__all__ = ["advise_migration", "unusable"]
+__all__ = ["add_remedy", "advise_migration", "unusable"]
 
 MIGRATION_ADVICE = f"if the queue's tables are missing or too old, {HOW_TO_MIGRATE}"
 
@@ -18,8 +18,16 @@ def advise_migration(error: StatementError) -> None:
     """
     Add the remedy to the message of an error about a missing table or column.
     """
-    if kind_of(error) is ErrorKind.MISSING_TABLES and MIGRATION_ADVICE not in error.detail:
-        error.add_detail(MIGRATION_ADVICE)
+    if kind_of(error) is ErrorKind.MISSING_TABLES:
+        add_remedy(error, MIGRATION_ADVICE)
+
+
+def add_remedy(error: StatementError, remedy: str) -> None:
+    """
+    Extend an error's message. Sentry would show the text of `add_detail` in place of the message.
+    """
+    if remedy not in error.args[0]:
+        error.args = (f"{error.args[0]}\n({remedy})", *error.args[1:])
 
 
 def unusable(error: Exception) -> UnusableDatabase:

@@ -16,8 +16,19 @@ pytestmark = pytest.mark.compatibility
 PRIVATE = {
     r"\S+\(_": "private parameters",
     r"(Job|BoundJob|Death|InlineRuns)\.__init__": "only the library makes them, from its private parts",
+    r"Delivery\.__init__": "only a claim makes one",
     r"(FailedJobs|Batches|Schedules|Headers)\.__init__": "only a Queue makes them, from its private parts",
 }
+DEPRECATED = """
+    AlreadyInstalled Operations Headers.read Revision.__fspath__ Revision.__getattr__ Revision.__slots__ Revision.__str__
+    Queue.__dir__ Queue.arguments_key Queue.backoff Queue.check_session Queue.configured Queue.consumer Queue.listeners
+    Queue.middleware Queue.new_connection Queue.new_session Queue.push_bound Queue.push_bound_async Queue.queue_middleware
+    Queue.registry Queue.session_factory Queue.source Queue.store Queue.tables
+    sqlqueue.install.create_tables sqlqueue.install.render_ddl sqlqueue.install.render_operations sqlqueue.install.tables_exist
+"""
+INSTALL_FLAGS = ["apply", "sql", *(f"dialect {name}" for name in ("VALUE", "mariadb", "mysql", "postgresql", "sqlite"))]
+COMMANDS = "jobs.clear jobs.failed jobs.health jobs.pause jobs.push jobs.restart jobs.resume jobs.status jobs.workers migrate.install"
+DELIVERY_FIELDS = "blocked_by ended learn note_start place progress result result_error started wait_reason"
 BREAKS = {
     "DefiningMethods.schedule(catch_up) changed default": "Pass `catch_up=False`",
     "Schedules.set(catch_up) changed default": "Pass `catch_up=False`",
@@ -25,6 +36,12 @@ BREAKS = {
     "Exponential.__init__(cap) changed default": "Give `cap=`",
     "PushingMethods.publish(required) changed default": "pass `required=False`",
     "PushingMethods.publish_async(required) changed default": "pass `required=False`",
+    "sqlqueue.install.exclude_from_autogenerate removed": "`exclude_from_autogenerate()` is gone",
+    **{f"{name} removed": "The names that 1.0 calls deprecated are gone." for name in DEPRECATED.split()},
+    **{f"sqlqueue install --{flag}": "Use `sqlqueue migrate` for `install --apply`" for flag in INSTALL_FLAGS},
+    **{f"sqlqueue.cli.{name} removed": "`sqlqueue.cli` exports only `main`." for name in COMMANDS.split()},
+    **{f"Delivery.{name} removed": "`Delivery` has lost fields and methods" for name in DELIVERY_FIELDS.split()},
+    **{f"{name} changed kind": "are `type` statements" for name in ("AnyKey", "CallNext", "Middleware")},
 }
 """Each difference from the last release, as the tests below print it, with words from its upgrade step in the changelog."""
 # Users reach these through attributes and results, where griffe does not look.
@@ -71,7 +88,7 @@ def lost_bases(breakage, before):
     public = {str(name) for module in modules for name in module.exports or ()}
     kept = {base.canonical_name for one in (breakage.obj, *breakage.obj.mro()) for base in one.bases}
     named = {one.canonical_name for one in breakage.old_value if one.canonical_name in public or "sqlqueue." not in one.canonical_path}
-    return named - kept
+    return named - kept - {"Generic"}  # which type parameters imply
 
 
 def describe(breakage):

@@ -4,6 +4,7 @@ Where the session of a transactional handler leads, with and without shards.
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from functools import partial
 
@@ -204,7 +205,7 @@ def test_an_engine_is_checked_once_and_that_of_the_queue_never(engines):
 
         @sa.event.listens_for(engine, "before_cursor_execute")
         def note(connection, cursor, statement, *rest):
-            if statement.startswith("SELECT sqlqueue_jobs.id") and "FOR UPDATE" not in statement:
+            if re.match(r"SELECT 1\s+FROM sqlqueue_jobs\s+WHERE sqlqueue_jobs.id", statement) and "FOR UPDATE" not in statement:
                 checks.append(connection.engine)
 
         with Queue(own, session_factory=partial(Session, engine)) as queue:
