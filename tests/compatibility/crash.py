@@ -90,6 +90,8 @@ def finish():
     queue.drain()
     found["too early"] = runs.copy()
     Clock(queue).advance(1200)
-    with Worker(queue):
-        wait_until(lambda: not jobs())
+    worker = Worker(queue)
+    worker.start()
+    wait_until(lambda: not jobs())
+    worker.stop()
     return found | {"runs": runs, "failed": queue.failed.count(), "forwarded": forwarded()}

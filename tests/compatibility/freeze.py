@@ -120,7 +120,9 @@ def definitions(url):
         elif connection.dialect.name == "sqlite":
             found = connection.scalars(sa.text("SELECT sql FROM sqlite_master WHERE sql IS NOT NULL AND name <> 'sqlite_sequence'")).all()
         else:
-            found = [re.sub(r" AUTO_INCREMENT=\d+", "", text) for text in show_create_tables(connection).values()]
+            # MySQL prints the collation that a column inherits, which would be the column's own when it is restored.
+            unwanted = r" AUTO_INCREMENT=\d+|(?<! CHARACTER SET utf8mb4) COLLATE utf8mb4_bin"
+            found = [re.sub(unwanted, "", text) for text in show_create_tables(connection).values()]
     return [re.sub(r"\s*\n\s*", " ", statement) for statement in found]
 
 

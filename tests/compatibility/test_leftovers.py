@@ -111,10 +111,10 @@ def test_a_job_that_0_4_has_failed_resumes_and_the_steps_of_one_that_it_has_ende
 
     [failed] = queue.failed.list()
     assert (failed.name, failed.error_class) == ("flow", "AttributeError")
-    queue.clear("parents")
+    queue.job(name="parent")(lambda: None)  # its steps end with it
     sweep(queue)
     queue.failed.retry(all=True)
-    assert statuses(queue.drain()) == ["done"]
+    assert statuses(queue.drain()) == ["done", "done"]
     assert calls == []
     engine = connect(fresh_database.url)
     assert (count(engine, queue, "steps"), count(engine, queue, "signals")) == (0, 1)

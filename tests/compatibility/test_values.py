@@ -42,7 +42,8 @@ def assert_finishes(release, url, filled, author):
 @pytest.mark.sampled
 @pytest.mark.parametrize("release", releases_since("0.3"))
 def test_today_finishes_what_a_release_has_stored(fresh_database, release):
-    is_encrypted = "secret" not in Dump(release, "values", fresh_database.name).path.read_text("utf-8")
+    stored = Dump(release, "values", fresh_database.name).path.read_text("utf-8")
+    is_encrypted = "secret" not in stored.replace('"secret session"', "")  # the results of steps are not encrypted
     assert is_encrypted == (release != "0.3")
     filled = load(release, "values", fresh_database)
     TODAY.sqlqueue("migrate", url=fresh_database.url)

@@ -1,0 +1,17 @@
+CREATE TABLE public.sqlqueue_controls ( name character varying(190) NOT NULL, value text, created_at timestamp with time zone NOT NULL );
+CREATE TABLE public.sqlqueue_failed_jobs ( id bigint NOT NULL, queue character varying(80) NOT NULL, name character varying(190) NOT NULL, payload text NOT NULL, priority integer NOT NULL, fair_by character varying(190) NOT NULL, ordered_by character varying(190), attempts integer NOT NULL, max_attempts integer NOT NULL, unique_key character varying(190), due_at timestamp with time zone NOT NULL, deadline timestamp with time zone, headers text, chain text, batch_id bigint, created_at timestamp with time zone NOT NULL, reason character varying(64) NOT NULL, error_class character varying(255), error_message text, traceback text, token character varying(64), worker character varying(190), failed_at timestamp with time zone NOT NULL );
+CREATE TABLE public.sqlqueue_jobs ( id bigint NOT NULL, queue character varying(80) NOT NULL, name character varying(190) NOT NULL, payload text NOT NULL, priority integer NOT NULL, fair_by character varying(190) NOT NULL, ordered_by character varying(190), attempts integer NOT NULL, max_attempts integer NOT NULL, unique_key character varying(190), due_at timestamp with time zone NOT NULL, deadline timestamp with time zone, headers text, chain text, batch_id bigint, created_at timestamp with time zone NOT NULL, available_at timestamp with time zone NOT NULL, reserved_until timestamp with time zone, reserved_by character varying(190), reserved_token character varying(64), last_error text ) WITH (fillfactor='50', autovacuum_vacuum_scale_factor='0.02', autovacuum_vacuum_threshold='500', autovacuum_analyze_scale_factor='0.05', autovacuum_vacuum_cost_delay='0');
+CREATE SEQUENCE public.sqlqueue_jobs_id_seq START WITH 1 INCREMENT BY 1 NO MINVALUE NO MAXVALUE CACHE 1;
+ALTER SEQUENCE public.sqlqueue_jobs_id_seq OWNED BY public.sqlqueue_jobs.id;
+CREATE TABLE public.sqlqueue_keys ( key character varying(190) NOT NULL, job_id bigint, owner character varying(64), count integer, expires_at timestamp with time zone );
+CREATE TABLE public.sqlqueue_workers ( id character varying(190) NOT NULL, queues text NOT NULL, since timestamp with time zone NOT NULL, heartbeat timestamp with time zone NOT NULL, asleep boolean NOT NULL );
+ALTER TABLE ONLY public.sqlqueue_jobs ALTER COLUMN id SET DEFAULT nextval('public.sqlqueue_jobs_id_seq'::regclass);
+ALTER TABLE ONLY public.sqlqueue_controls ADD CONSTRAINT sqlqueue_controls_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY public.sqlqueue_failed_jobs ADD CONSTRAINT sqlqueue_failed_jobs_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY public.sqlqueue_jobs ADD CONSTRAINT sqlqueue_jobs_pkey PRIMARY KEY (id) WITH (fillfactor='50');
+ALTER TABLE ONLY public.sqlqueue_keys ADD CONSTRAINT sqlqueue_keys_pkey PRIMARY KEY (key);
+ALTER TABLE ONLY public.sqlqueue_workers ADD CONSTRAINT sqlqueue_workers_pkey PRIMARY KEY (id);
+CREATE INDEX sqlqueue_failed_jobs_failed_at ON public.sqlqueue_failed_jobs USING btree (failed_at);
+CREATE INDEX sqlqueue_failed_jobs_queue ON public.sqlqueue_failed_jobs USING btree (queue, failed_at);
+CREATE INDEX sqlqueue_jobs_ready ON public.sqlqueue_jobs USING btree (queue, priority, fair_by, available_at, id);
+CREATE INDEX sqlqueue_keys_expires_at ON public.sqlqueue_keys USING btree (expires_at);

@@ -1,0 +1,45 @@
+-- values.fill on 0.4 (20f3caf), postgresql 15.20
+-- time: "2027-01-09T01:03:56+00:00"
+-- tables: "0.4/tables.postgresql.sql"
+-- result: {"ids": {"kept": 1, "retrying": 2, "fair": 16}, "plain": [["{\"a\":{\"z\":[1.0,\"\\u00e9\"],\"a\":null}}", "unique:plain/arguments:7522e11fc7fcb92326236885f369f1dba45f935f7737a467d58198aabed4141a"], ["{\"a\":{\"$sqlqueue\":1},\"b\":1}", "unique:plain/arguments:2351d2e15ff4893c68ed734aa93c2a015328bb130d6ee5da6bb0c2f0af57459f"], ["{\"a\":[],\"b\":2,\"c\":{}}", "unique:plain/arguments:60085b763c5a6cdb6d1ed7807e4699a645b18039e95d9c453679cc51fdf098a1"]]}
+CREATE TABLE public.runs ( label character varying(40), worker character varying(10), began double precision, ended double precision );
+INSERT INTO sqlqueue_batches (id,name,total,pending,failed,skipped,stop_on_failure,on_success,created_at) VALUES
+(1,'',1,1,0,0,False,'{"job":"tenant","payload":"{\"who\":\"callback\"}","options":{"queue":"default","priority":0,"max_attempts":5,"fair_by":"acme"}}','2027-01-09 01:03:55.722636+00:00');
+INSERT INTO sqlqueue_controls (name,value,created_at) VALUES
+('schema_version','3','2027-01-09 01:03:53.250265+00:00');
+INSERT INTO sqlqueue_failed_jobs (id,queue,name,payload,priority,attempts,max_attempts,due_at,created_at,reason,error_message,failed_at) VALUES
+(10,'default','send','{"token":"(sensitive)","$sqlqueue":{"encrypted":"e09ccb1cb186aaba:gAAAAABrQYd7fjWq2rCtg1bIbfJtGTWIHiAP3DlFOAsmGVgOifNwoWGp-jVBhLIbgzO4I82JlU0r5jflaYaP1lR4WoI4nh4XF1NdDA8DLV9OJquXtCc0U-Y="}}',0,0,5,'2027-01-09 01:03:55.644086+00:00','2027-01-09 01:03:55.644086+00:00','cancelled','it was cancelled','2027-01-09 01:03:55.665170+00:00');
+INSERT INTO sqlqueue_finished_jobs (id,queue,name,payload,priority,attempts,max_attempts,state,result,worker,created_at,due_at,started_at,finished_at,expires_at) VALUES
+(1,'default','total','{"price":"1.25"}',0,1,5,'done','"2.50"','host:31647:382b0c','2027-01-09 01:03:55.297378+00:00','2027-01-09 01:03:55.297378+00:00','2027-01-09 01:03:55.401201+00:00','2027-01-09 01:03:55.401256+00:00','2027-01-10 01:03:55.417242+00:00');
+INSERT INTO sqlqueue_history (id,ended_at,queue,done,failed,retried) VALUES
+(1,'2027-01-09 01:03:00+00:00','default',1,0,2);
+INSERT INTO sqlqueue_job_stats (id,ended_at,queue,name,done,failed,retried,run_times,wait_times) VALUES
+(1,'2027-01-09 01:00:00+00:00','default','total',1,0,0,'[[15,1]]','[[77,1]]'),
+(2,'2027-01-09 01:00:00+00:00','default','resumes',0,0,2,'[[47,1],[76,1]]','[[84,1],[90,1]]');
+INSERT INTO sqlqueue_jobs (id,queue,name,payload,priority,attempts,max_attempts,unique_key,due_at,headers,chain,batch_id,created_at,available_at,reserved_token,last_error,errors,checkpoint,fair_key) VALUES
+(2,'default','resumes','{"is_typed":false}',0,1,5,NULL,'2027-01-09 01:03:55.299973+00:00','{"sqlqueue-checkpoint":"true"}',NULL,NULL,'2027-01-09 01:03:55.299973+00:00','2027-01-09 02:03:55.525801+00:00','280de59c297c9478eb62e9e620d709b9','ConnectionError: halfway','[{"attempt":1,"at":"2027-01-09T01:03:55.518556+00:00","worker":"host:31647:382b0c","error":"ConnectionError: halfway"}]','{"page":2}',NULL),
+(3,'default','resumes','{"is_typed":true}',0,1,5,NULL,'2027-01-09 01:03:55.304103+00:00','{"sqlqueue-checkpoint":"true"}',NULL,NULL,'2027-01-09 01:03:55.304103+00:00','2027-01-09 02:03:55.552017+00:00','0fba056cac67b2be57fc8fd352797d73','ConnectionError: halfway','[{"attempt":1,"at":"2027-01-09T01:03:55.550039+00:00","worker":"host:31647:382b0c","error":"ConnectionError: halfway"}]','typed:{"value":["1","00000000-0000-0000-0000-000000000007"],"$sqlqueue":{"types":{"value":["tuple","decimal","uuid"]}}}',NULL),
+(4,'default','plain','{"a":{"z":[1.0,"\u00e9"],"a":null}}',0,0,5,'unique:plain/arguments:7522e11fc7fcb92326236885f369f1dba45f935f7737a467d58198aabed4141a','2027-01-09 01:03:55.611701+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.611701+00:00','2027-01-09 01:03:55.611701+00:00',NULL,NULL,NULL,NULL,NULL),
+(5,'default','plain','{"a":{"$sqlqueue":1},"b":1}',0,0,5,'unique:plain/arguments:2351d2e15ff4893c68ed734aa93c2a015328bb130d6ee5da6bb0c2f0af57459f','2027-01-09 01:03:55.623116+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.623116+00:00','2027-01-09 01:03:55.623116+00:00',NULL,NULL,NULL,NULL,NULL),
+(6,'default','plain','{"a":[],"b":2,"c":{}}',0,0,5,'unique:plain/arguments:60085b763c5a6cdb6d1ed7807e4699a645b18039e95d9c453679cc51fdf098a1','2027-01-09 01:03:55.624714+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.624714+00:00','2027-01-09 01:03:55.624714+00:00',NULL,NULL,NULL,NULL,NULL),
+(7,'default','send','{"token":"(sensitive)","$sqlqueue":{"encrypted":"e09ccb1cb186aaba:gAAAAABrQYd7gGV_hkX7JI249vddvcQnDhQhTEX5ZyoerBa3lGqws7U7nAKqH5F_8cTeZJaHRPEanyf5psDehfBjMB1lxpIIrKohGTqfz1ZcIABA4k_B4XA="}}',0,0,5,'unique-hmac:e09ccb1cb186aaba:872e22ec20ecccca606cdb16c7c431183b7fdbb715b6a6b210b54c6d687383a2','2027-01-09 01:03:55.630941+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.630941+00:00','2027-01-09 01:03:55.630941+00:00',NULL,NULL,NULL,NULL,NULL),
+(8,'default','many','{"item":"(sensitive)","$sqlqueue":{"encrypted":"e09ccb1cb186aaba:gAAAAABrQYd7SkVFBcV6okqbiG0tf3YZAXCKs8y-jPC-MFDGJ53ir3nebXDhLrKDAW0bPdcvpnQfOIMzx7m1pyRwO6vHhI-VVcKYl7b3kihs_cCtQDFahx8="}}',0,0,5,NULL,'2027-01-09 01:03:55.631768+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.631768+00:00','2027-01-09 01:03:55.631768+00:00',NULL,NULL,NULL,NULL,NULL),
+(9,'default','tenant','{"who":"first"}',0,0,5,NULL,'2027-01-09 01:03:55.635071+00:00',NULL,'{"chain":[{"job":"send","payload":"{\"token\":\"(sensitive)\",\"$sqlqueue\":{\"encrypted\":\"e09ccb1cb186aaba:gAAAAABrQYd7HwgBN_3Tx7aG9uo28VN32aq8RHGxphVOuBC2jLM7TFWgGO__LsHn0tOqYYoEICHEU5d-80AeG2xFrAGDX1oThm6LZWvK3o8C4EpY25chfBE=\"}}","options":{"queue":"default","priority":0,"max_attempts":5}}]}',NULL,'2027-01-09 01:03:55.635071+00:00','2027-01-09 01:03:55.635071+00:00',NULL,NULL,NULL,NULL,NULL),
+(11,'default','open','{"token":"(sensitive)","$sqlqueue":{"encrypted":"e09ccb1cb186aaba:gAAAAABrQYd71sivfHM2ogTkaz_AKfWxJFMcwCf01lvs4AC-PW8xqEJHKkxRMD1NpztJ3u8rFPuoJpiswscVz4VHNovSgnxsyUQg5DvgwljuZBJMjOpQoUU="}}',0,0,5,NULL,'2027-01-09 01:03:55.698058+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.698058+00:00','2027-01-09 01:03:55.698058+00:00',NULL,NULL,NULL,NULL,NULL),
+(12,'default','untyped','{"*args":["00000000-0000-0000-0000-000000000007","1.50",[1,2]],"$sqlqueue":{"types":{"*args":["list","uuid","decimal",["set",null]]}}}',0,0,5,NULL,'2027-01-09 01:03:55.700347+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.700347+00:00','2027-01-09 01:03:55.700347+00:00',NULL,NULL,NULL,NULL,NULL),
+(13,'default','doomed','{"who":"apology"}',0,0,5,NULL,'2027-01-09 01:03:55.704074+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.704074+00:00','2027-01-09 01:03:55.704074+00:00',NULL,NULL,NULL,NULL,NULL),
+(14,'default','tenant','{"who":"link 1"}',0,0,5,NULL,'2027-01-09 01:03:55.711523+00:00',NULL,'{"chain":[{"job":"tenant","payload":"{\"who\":\"link 2\"}","options":{"queue":"default","priority":0,"max_attempts":5,"fair_by":"acme"}}]}',NULL,'2027-01-09 01:03:55.711523+00:00','2027-01-09 01:03:55.711523+00:00',NULL,NULL,NULL,NULL,'default/0/acme'),
+(15,'default','tenant','{"who":"member"}',0,0,5,NULL,'2027-01-09 01:03:55.724699+00:00',NULL,NULL,1,'2027-01-09 01:03:55.724699+00:00','2027-01-09 01:03:55.724699+00:00',NULL,NULL,NULL,NULL,'default/0/acme'),
+(16,'default','tenant','{"who":"queued"}',0,0,5,NULL,'2027-01-09 01:03:55.740427+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.740427+00:00','2027-01-09 01:03:55.740427+00:00',NULL,NULL,NULL,NULL,'default/0/acme'),
+(17,'default','by_name','{"token":"(sensitive)","$sqlqueue":{"encrypted":"e09ccb1cb186aaba:gAAAAABrQYd7RfqCDakdbsWCX96eId3r8mX0CnFbZPNEjZ6QtQcvsE6vS1eeGns5_9VWcwzxUn-hApJIbigpNLatA9ds-2NkGxb7_McEJOgnArtyjLJ67og="}}',0,0,5,NULL,'2027-01-09 01:03:55.796675+00:00',NULL,NULL,NULL,'2027-01-09 01:03:55.796675+00:00','2027-01-09 01:03:55.796675+00:00',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO sqlqueue_keys (key,job_id) VALUES
+('unique-hmac:e09ccb1cb186aaba:872e22ec20ecccca606cdb16c7c431183b7fdbb715b6a6b210b54c6d687383a2',7),
+('unique:plain/arguments:2351d2e15ff4893c68ed734aa93c2a015328bb130d6ee5da6bb0c2f0af57459f',5),
+('unique:plain/arguments:60085b763c5a6cdb6d1ed7807e4699a645b18039e95d9c453679cc51fdf098a1',6),
+('unique:plain/arguments:7522e11fc7fcb92326236885f369f1dba45f935f7737a467d58198aabed4141a',4);
+INSERT INTO sqlqueue_stored_schedules (name,rule,job,payload,catch_up,overlap,paused,next_at,available_at,set_at) VALUES
+('daily','every 86400 s','send on default','{"job":"send","payload":"{\"token\":\"(sensitive)\",\"$sqlqueue\":{\"encrypted\":\"e09ccb1cb186aaba:gAAAAABrQYd7A_TwF2IX9o0W1tkJr8Xd4zcvuVSGv5pMN_NxoUwlTmenIeN4r6uLxjsE0WWqDM_aphhfr0LB0dZaPZZpc7f2qzENmWXLgJJ0Mbd4LzNCDyQ=\"}}","options":{"queue":"default","priority":0,"max_attempts":5}}',False,True,False,'2027-01-10 00:00:00+00:00','2027-01-10 00:00:00+00:00','2027-01-09 01:03:55.674432+00:00');
+SELECT setval('public.sqlqueue_batches_id_seq', 1);
+SELECT setval('public.sqlqueue_history_id_seq', 1);
+SELECT setval('public.sqlqueue_job_stats_id_seq', 2);
+SELECT setval('public.sqlqueue_jobs_id_seq', 17);

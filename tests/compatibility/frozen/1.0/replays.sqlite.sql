@@ -1,0 +1,59 @@
+-- replays.fill on 1.0 (dbd01ecd), sqlite 3.54.1
+-- time: "2027-01-09T01:03:26+00:00"
+-- tables: "0.5/tables.sqlite.sql"
+-- result: {"steps": [["stage 0", "done", "None", null], ["stage 1", "done", "7", null], ["stage 2", "done", "{'checksum': '1'}", null], ["refuse", "failed", "None", "KeyError: 'no'"], ["none", "done", "[]", null], ["all", "done", "[1, 2]", null], ["nap", "waiting", "None", null], ["log in", "done", "'(sensitive)'", null], ["stage 0", "done", "None", null], ["stage 1", "done", "7", null], ["stage 2", "done", "{'checksum': '1'}", null], ["refuse", "failed", "None", "KeyError: 'no'"], ["none", "done", "[]", null], ["all", "waiting", "None", null], ["log in", "done", "'(sensitive)'", null]], "models": [["unique:apply/arguments:4edd2984bfdd828ea1a16ba39fbf6e16f7cbc3b97d684fba1b88a26173e6d526", 9], ["unique:apply/arguments:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a", 10], ["unique:apply/arguments:29cbe2c3c9982485f128f0abb71de42761f960d98b296639de0392762608926a", 11], ["unique:apply/arguments:a1a6621a17f9f0628046a276a9ce33b615582f8938a503ae668992d9cba4b517", 12], ["unique:apply/arguments:cbc147629d3be91ff28ab0e93e77544f601bd51b4a11dbf613f6f364e2a1a082", 13], 14], "classes": ["sqlqueue._arguments.annotations.UnsupportedAnnotation", "sqlqueue._arguments.encryption.MissingKey", "sqlqueue._arguments.encryption.TamperedValue", "sqlqueue._arguments.json_codecs.Misfit", "sqlqueue._arguments.json_codecs.WrongType", "sqlqueue._database.connections.reporting.OutOfTime", "sqlqueue._database.dialects.base.CannotListen", "sqlqueue._database.dialects.base.ListenerLost", "sqlqueue._database.dialects.base.Untranslatable", "sqlqueue._execution.steps.history.StepFailed", "sqlqueue._execution.steps.suspending.StillWaiting", "sqlqueue._jobs.backoff.InvalidDelay", "sqlqueue._jobs.signature.UnresolvedAnnotations", "sqlqueue._jobs.tasks.Interrupted", "sqlqueue._outcomes.Discard", "sqlqueue._outcomes.Fail", "sqlqueue._outcomes.NotStarted", "sqlqueue._outcomes.Release", "sqlqueue._outcomes.Resent", "sqlqueue._outcomes.Retry", "sqlqueue._outcomes.Suspended", "sqlqueue._outcomes.Throttled", "sqlqueue._producer.late_pushes.TransactionEnded", "sqlqueue._runs.halting.Halted", "sqlqueue._steps.signals.KeyIsLocked", "sqlqueue._worker.outages.OutdatedTables", "sqlqueue.cli.errors.Failure", "sqlqueue.cli.errors.NotHere", "sqlqueue.cli.errors.WrongUsage", "sqlqueue.cli.shards.HasShards", "sqlqueue.errors.ArgumentError", "sqlqueue.errors.JobHasFailed", "sqlqueue.errors.JobNotFinished", "sqlqueue.errors.JobNotFound", "sqlqueue.errors.JobTimeout", "sqlqueue.errors.JoinFailed", "sqlqueue.errors.JoinTimeout", "sqlqueue.errors.LockTimeout", "sqlqueue.errors.NoResult", "sqlqueue.errors.NotConfigured", "sqlqueue.errors.NotTransactional", "sqlqueue.errors.OptionError", "sqlqueue.errors.RegistrationError", "sqlqueue.errors.ResultNotKept", "sqlqueue.errors.SignalTimeout", "sqlqueue.errors.SqlQueueError", "sqlqueue.errors.StaleDelivery", "sqlqueue.errors.StepError", "sqlqueue.errors.UnknownJob", "sqlqueue.errors.UnusableDatabase", "sqlqueue.install.AlreadyInstalled", "sqlqueue.install.InstallError", "sqlqueue.relay._amqp_frames.TooLarge", "sqlqueue.relay._pool.Blocked", "sqlqueue.testing._deaths.WorkerDied"]}
+INSERT INTO sqlqueue_batches (id,name,total,pending,failed,skipped,stop_on_failure,created_at,finished_at,succeeded_at) VALUES
+(1,'join: all',2,0,0,0,0,'2027-01-09 01:03:21.119000','2027-01-09 01:03:21.559000','2027-01-09 01:03:21.559000'),
+(2,'join: all',2,2,0,0,0,'2027-01-09 01:03:21.870000',NULL,NULL);
+INSERT INTO sqlqueue_controls (name,value,created_at) VALUES
+('schema_version','4','2027-01-09 01:03:19');
+INSERT INTO sqlqueue_finished_jobs (id,queue,name,payload,priority,attempts,max_attempts,headers,state,worker,created_at,due_at,started_at,finished_at,expires_at) VALUES
+(2,'default','secret','{}',0,1,5,'{"sqlqueue-steps":"true"}','done','host:30454:85f007','2027-01-09 01:03:20.942000','2027-01-09 01:03:20.942000','2027-01-09 01:03:21.288000','2027-01-09 01:03:21.316000','2027-01-09 02:03:21.322000'),
+(6,'default','secret','{}',0,1,5,'{"sqlqueue-steps":"true"}','done','host:30454:cde6b3','2027-01-09 01:03:21.768000','2027-01-09 01:03:21.768000','2027-01-09 01:03:21.925000','2027-01-09 01:03:21.932000','2027-01-09 02:03:21.932000');
+INSERT INTO sqlqueue_history (id,ended_at,queue,done,failed,retried) VALUES
+(2,'2027-01-09 01:03:00.000000','children',2,0,0),
+(3,'2027-01-09 01:03:00.000000','default',2,0,0);
+INSERT INTO sqlqueue_job_stats (id,ended_at,queue,name,done,failed,retried,run_times,wait_times) VALUES
+(2,'2027-01-09 01:00:00.000000','children','bill',2,0,0,'[[9,1],[15,1]]','[[94,1],[97,1]]'),
+(3,'2027-01-09 01:00:00.000000','default','secret',2,0,0,'[[51,1],[65,1]]','[[85,1],[93,1]]');
+INSERT INTO sqlqueue_jobs (id,queue,name,payload,priority,attempts,max_attempts,unique_key,due_at,headers,batch_id,created_at,available_at,reserved_by,reserved_token) VALUES
+(1,'default','flow','{}',0,0,5,NULL,'2027-01-09 01:03:20.930000','{"sqlqueue-steps":"true"}',NULL,'2027-01-09 01:03:20.930000','2027-01-09 01:04:21.709000','wait:sleep','a1b2570347b0e6563b80c8380361bf4b'),
+(5,'default','flow','{}',0,0,5,NULL,'2027-01-09 01:03:21.749000','{"sqlqueue-steps":"true"}',NULL,'2027-01-09 01:03:21.749000','2127-01-10 01:03:21.802000','wait:join','befb4f8057f7bb68fc288acab3bf191c'),
+(7,'children','bill','{"customer":1,"tags":["f","a","b","d","c","e"]}',0,0,5,NULL,'2027-01-09 01:03:21.870000','{"sqlqueue-child":"1"}',2,'2027-01-09 01:03:21.870000','2027-01-09 01:03:21.870000',NULL,NULL),
+(8,'children','bill','{"customer":2,"tags":["f","a","b","d","c","e"]}',0,0,5,NULL,'2027-01-09 01:03:21.870000','{"sqlqueue-child":"2"}',2,'2027-01-09 01:03:21.870000','2027-01-09 01:03:21.870000',NULL,NULL),
+(9,'models','apply','{"change":{"email":"anna@example.com","tags":["c","a","b"]}}',0,0,5,'unique:apply/arguments:4edd2984bfdd828ea1a16ba39fbf6e16f7cbc3b97d684fba1b88a26173e6d526','2027-01-09 01:03:22.143000',NULL,NULL,'2027-01-09 01:03:22.143000','2027-01-09 01:03:22.143000',NULL,NULL),
+(10,'models','apply','{"change":{}}',0,0,5,'unique:apply/arguments:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a','2027-01-09 01:03:22.168000',NULL,NULL,'2027-01-09 01:03:22.168000','2027-01-09 01:03:22.168000',NULL,NULL),
+(11,'models','apply','{"box":{"changes":[[1,[{"email":"anna@example.com","tags":["c","a","b"]}]]]},"$sqlqueue":{"types":{"box":{"changes":["dict",null]}}}}',0,0,5,'unique:apply/arguments:29cbe2c3c9982485f128f0abb71de42761f960d98b296639de0392762608926a','2027-01-09 01:03:22.195000',NULL,NULL,'2027-01-09 01:03:22.195000','2027-01-09 01:03:22.195000',NULL,NULL),
+(12,'models','apply','{"ids":[]}',0,0,5,'unique:apply/arguments:a1a6621a17f9f0628046a276a9ce33b615582f8938a503ae668992d9cba4b517','2027-01-09 01:03:22.196000',NULL,NULL,'2027-01-09 01:03:22.196000','2027-01-09 01:03:22.196000',NULL,NULL),
+(13,'models','apply','{"other":{"email":"anna@example.com","tags":["c","a","b"]}}',0,0,5,'unique:apply/arguments:cbc147629d3be91ff28ab0e93e77544f601bd51b4a11dbf613f6f364e2a1a082','2027-01-09 01:03:22.201000',NULL,NULL,'2027-01-09 01:03:22.201000','2027-01-09 01:03:22.201000',NULL,NULL),
+(14,'models','apply','{"change":{"fee":"2.50"}}',0,0,5,'unique:apply/arguments:d8b684d4d63c394da3461fa7cf6481fb17cee3103b43ad1e645a3843b01815a4','2027-01-09 01:03:22.202000',NULL,NULL,'2027-01-09 01:03:22.202000','2027-01-09 01:03:22.202000',NULL,NULL);
+INSERT INTO sqlqueue_keys ("key",job_id) VALUES
+('unique:apply/arguments:29cbe2c3c9982485f128f0abb71de42761f960d98b296639de0392762608926a',11),
+('unique:apply/arguments:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a',10),
+('unique:apply/arguments:4edd2984bfdd828ea1a16ba39fbf6e16f7cbc3b97d684fba1b88a26173e6d526',9),
+('unique:apply/arguments:a1a6621a17f9f0628046a276a9ce33b615582f8938a503ae668992d9cba4b517',12),
+('unique:apply/arguments:cbc147629d3be91ff28ab0e93e77544f601bd51b4a11dbf613f6f364e2a1a082',13),
+('unique:apply/arguments:d8b684d4d63c394da3461fa7cf6481fb17cee3103b43ad1e645a3843b01815a4',14);
+INSERT INTO sqlqueue_steps (id,job_id,kind,name,state,result,error,batch_id,member,started_at,due_at,ended_at) VALUES
+(1,1,'step','stage 0','done','typed:{"called":12339,"value":null}',NULL,NULL,-58188,'2027-01-09 01:03:21.059063',NULL,'2027-01-09 01:03:21.068000'),
+(2,1,'step','stage 1','done','typed:{"called":12339,"value":7}',NULL,NULL,-56873,'2027-01-09 01:03:21.071096',NULL,'2027-01-09 01:03:21.075000'),
+(3,1,'step','stage 2','done','typed:{"called":12339,"value":{"checksum":"1"},"$sqlqueue":{"types":{"value":{"checksum":"decimal"}}}}',NULL,NULL,-11990,'2027-01-09 01:03:21.083216',NULL,'2027-01-09 01:03:21.085000'),
+(4,1,'step','refuse','failed','typed:{"called":18643,"value":null}','{"classes":[["builtins","KeyError"],["builtins","LookupError"],["builtins","Exception"]],"message":"''no''","cause":{"classes":[["sqlqueue._jobs.outcomes","Fail"],["builtins","Exception"]],"message":"failed by its handler","attributes":{},"args":["failed by its handler"],"enums":{},"typed":{},"lost":[],"repr":"Fail(''failed by its handler'')"},"attributes":{},"args":["no"],"enums":{"reason":["sqlqueue._jobs.failure","Reason","timed_out"]},"typed":{},"lost":[],"repr":"KeyError(''no'')"}',NULL,NULL,'2027-01-09 01:03:21.091713',NULL,'2027-01-09 01:03:21.094000'),
+(5,1,'join','none','done','typed:{"called":0,"value":null}',NULL,NULL,NULL,'2027-01-09 01:03:21.095179',NULL,'2027-01-09 01:03:21.096000'),
+(6,1,'join','all','done','typed:{"called":9865,"value":null}','{}',1,NULL,'2027-01-09 01:03:21.103634',NULL,'2027-01-09 01:03:21.696000'),
+(7,1,'child','bill','done','1',NULL,1,1,'2027-01-09 01:03:21.103634',NULL,NULL),
+(8,1,'child','bill','done','2',NULL,1,2,'2027-01-09 01:03:21.103634',NULL,NULL),
+(9,2,'step','log in','done','typed:{"called":46233,"value":"session"}',NULL,NULL,-1000000,'2027-01-09 01:03:21.253013',NULL,'2027-01-09 01:03:21.254000'),
+(10,1,'sleep','nap','waiting',NULL,NULL,NULL,NULL,'2027-01-09 01:03:21.707100','2027-01-09 01:04:21.707100',NULL),
+(11,5,'step','stage 0','done','typed:{"called":12339,"value":null}',NULL,NULL,-58188,'2027-01-09 01:03:21.799015',NULL,'2027-01-09 01:03:21.805000'),
+(12,5,'step','stage 1','done','typed:{"called":12339,"value":7}',NULL,NULL,-56873,'2027-01-09 01:03:21.817151',NULL,'2027-01-09 01:03:21.818000'),
+(13,5,'step','stage 2','done','typed:{"called":12339,"value":{"checksum":"1"},"$sqlqueue":{"types":{"value":{"checksum":"decimal"}}}}',NULL,NULL,-11990,'2027-01-09 01:03:21.825947',NULL,'2027-01-09 01:03:21.828000'),
+(14,5,'step','refuse','failed','typed:{"called":18643,"value":null}','{"classes":[["builtins","KeyError"],["builtins","LookupError"],["builtins","Exception"]],"message":"''no''","cause":{"classes":[["sqlqueue._jobs.outcomes","Fail"],["builtins","Exception"]],"message":"failed by its handler","attributes":{},"args":["failed by its handler"],"enums":{},"typed":{},"lost":[],"repr":"Fail(''failed by its handler'')"},"attributes":{},"args":["no"],"enums":{"reason":["sqlqueue._jobs.failure","Reason","timed_out"]},"typed":{},"lost":[],"repr":"KeyError(''no'')"}',NULL,NULL,'2027-01-09 01:03:21.837817',NULL,'2027-01-09 01:03:21.838000'),
+(15,5,'join','none','done','typed:{"called":0,"value":null}',NULL,NULL,NULL,'2027-01-09 01:03:21.847487',NULL,'2027-01-09 01:03:21.848000'),
+(16,5,'join','all','waiting','typed:{"called":9865,"value":null}',NULL,2,0,'2027-01-09 01:03:21.867747',NULL,NULL),
+(17,5,'child','bill','waiting',NULL,NULL,2,1,'2027-01-09 01:03:21.867747',NULL,NULL),
+(18,5,'child','bill','waiting',NULL,NULL,2,2,'2027-01-09 01:03:21.867747',NULL,NULL),
+(19,6,'step','log in','done','typed:{"called":46233,"value":"session"}',NULL,NULL,-1000000,'2027-01-09 01:03:21.924011',NULL,'2027-01-09 01:03:21.925000');
+DELETE FROM sqlite_sequence;
+INSERT INTO sqlite_sequence (name,seq) VALUES
+('sqlqueue_jobs',84);
