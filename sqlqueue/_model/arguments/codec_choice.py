@@ -8,6 +8,7 @@ import sys
 import typing
 from collections import abc
 from collections.abc import Callable
+from contextlib import suppress
 from enum import Enum, EnumType
 from functools import partial
 from typing import (
@@ -59,6 +60,16 @@ def _names_a_class(annotation: Any) -> bool:
     Whether an annotation has an enum, a dataclass or a model. Other values come back without their annotation.
     """
     return any(isinstance(part, EnumType) or is_event_class(part) for part in parts_of(annotation, []))
+
+
+def _restoring(allowed: Any, of: CodecOf) -> Codec:
+    """
+    The codec for a type variable or for extra items. A bound such as `Enum` names no class that could be restored.
+    """
+    with suppress(UnsupportedAnnotation):
+        if _names_a_class(allowed):
+            return of(allowed)
+    return UNTYPED_CODEC
 
 
 def codec_for(annotation: Any, known: dict[Any, Codec], *, omits_unset: bool = False) -> Codec:
@@ -139,7 +150,7 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
     origin = typing.get_origin(annotation)
     parts = typing.get_args(annotation)
     if isinstance(annotation, TypeVar):
-        return of(_allowed_by(annotation))
+        return _restoring(_allowed_by(annotation), of)
     if isinstance(annotation, NewType):
         return of(annotation.__supertype__)
     if origin is Annotated:
@@ -158,7 +169,9 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
     if origin in LISTS:
         return sequence_codec(origin, of(parts[0]))
     if origin in MAPPINGS:
-        key = UNTYPED_KEY_CODEC if parts[0] is not object and is_untyped(parts[0]) else of(parts[0])
+        key = of(parts[0])
+        if key is UNTYPED_CODEC and (isinstance(parts[0], TypeVar) or parts[0] is Any):
+            key = UNTYPED_KEY_CODEC
         if key.reads == {str}:
             return dict_codec(origin.__name__, key, of(parts[1]))
     return by_pydantic(annotation)
@@ -223,7 +236,7 @@ def _read_class(kind: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
             raise UnsupportedAnnotation(f"field {name!r} of {kind.__name__}: {unsupported}") from None
     names = getattr(sys.modules.get(kind.__module__), "__dict__", {})
     extra_items = evaluate(_extra_items_of(kind), names)
-    return record_codec(kind, codecs, required, of(extra_items) if _names_a_class(extra_items) else UNTYPED_CODEC)
+    return record_codec(kind, codecs, required, _restoring(extra_items, of))
 
 
 def _extra_items_of(kind: Any) -> Any:

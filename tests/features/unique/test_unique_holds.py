@@ -442,7 +442,6 @@ def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNum
             with statements(engine) as sent:
                 replacing.push(connection, 1)
         costs.append(len(sent))
-    costs[1] -= 2  # versions 2 and 3 of the tables, once for a process
     costs[1] -= 2 * server.has_lagging_reads  # the ids of both sessions, once for a connection
     assert tuple(costs) == expected
 

@@ -366,7 +366,57 @@ def test_a_job_that_was_stored_without_its_annotation_gets_the_enum(queue, engin
     assert [type(color) for color in received] == [Color, Color]
 
 
-@pytest.mark.parametrize("annotation", [Enum, TypeVar("AnyEnum", bound=StrEnum)])
-def test_an_enum_without_members_is_refused(queue, annotation):
+def test_an_enum_without_members_is_refused(queue):
     with pytest.raises(RegistrationError, match="has no members"):
-        round_trip(queue, annotation, Color.RED)
+        round_trip(queue, Enum, Color.RED)
+
+
+class Labels(TypedDict, extra_items=Color | str): ...
+
+
+AnyEnum = TypeVar("AnyEnum", bound=StrEnum)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [(AnyEnum, "red"), (dict[AnyEnum, date], {"red": DAY}), (TypeVar("Open", bound=Color | str), "mine"), (Labels, {"wall": "mine"})],
+)
+def test_a_bound_that_names_no_class_to_restore_counts_as_no_annotation(queue, annotation, value):
+    assert repr(round_trip(queue, annotation, value)) == repr(value)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        """
+        for kind in (date, int):
+            def take(value: kind): ...
+            jobs.append(queue.job(take, name=kind.__name__))
+        """,
+        """
+        def register():
+            for kind in (date, int):
+                def take(value: kind, other: later = None): ...
+                jobs.append(queue.job(take, name=kind.__name__))
+            later = int
+        register()
+        """,
+        """
+        def take(value: "date", other: Later = None): ...
+        jobs.append(queue.job(take, name="take"))
+        date = Later = int
+        """,
+        """
+        class Mailer:
+            def take(self, value: date, other: fractions.Fraction | None = None): ...
+        jobs.append(queue.job(Mailer().take, name="take"))
+        del date
+        """,
+    ],
+)
+def test_beside_a_lazy_import_names_keep_their_values_from_the_registration(queue, source):
+    names = {"queue": queue, "jobs": [], "date": date}
+    exec("lazy import fractions" + dedent(source), names)
+    names["jobs"][0].bind(DAY)
+    with pytest.raises(ArgumentError, match="date"):
+        names["jobs"][0].bind(1)
