@@ -11,7 +11,7 @@ from alembic import command
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
 
-from sqlqueue import Queue, UnusableDatabase, Worker, install, migrations
+from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import InstallError, migrate, write_revision
 from sqlqueue.testing import Clock
 from tests.support.cli import done, run
@@ -72,12 +72,6 @@ def test_version_3_is_repaired_by_its_migration(url):
     assert_refused(url, 3)
     assert "repaired: the column sqlqueue_failed_jobs.errors is missing" in done("migrate", "--url", url)
     assert_migrated(url)
-
-
-@pytest.mark.databases("sqlite")
-def test_the_former_function_of_install_finds_the_tables_of_version_3(url):
-    with pytest.deprecated_call():
-        assert install.tables_exist(connect(url), tables_of())
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])

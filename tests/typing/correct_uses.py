@@ -261,9 +261,8 @@ def any_job(job: Job[..., object]) -> None: ...
 def pass_jobs_on(session: Session) -> None:
     any_job(bare_with_context)
     any_job(transactional)
-    # To ty a parameter with a name is another one than `int`.
-    jobs_as_values(bare_with_context, session)  # ty: ignore[invalid-argument-type]
-    jobs_as_values(transactional, session)  # ty: ignore[invalid-argument-type]
+    jobs_as_values(bare_with_context, session)
+    jobs_as_values(transactional, session)
 
 
 @queue.event("orders.paid")
