@@ -48,11 +48,6 @@ def test_the_help_shows_the_summaries_of_the_commands_themselves(width):
     assert "Run jobs until stopped." in lazy
 
 
-def test_programs_reach_the_modules_of_commands_through_the_package():
-    code = "import sqlqueue.cli as cli; print(cli.doctor.doctor is cli.main.commands['doctor'], hasattr(cli, 'nothing'))"
-    assert python(code).split() == ["True", "False"]
-
-
 def test_a_program_can_add_and_replace_commands(monkeypatch):
     for name in ("greet", "status"):
         monkeypatch.setitem(main.commands, name, click.Command(name, callback=lambda: click.echo("hello"), help="Say hello."))

@@ -102,7 +102,8 @@ import sys
 sys.modules.update(dict.fromkeys(["psycopg", "pymysql"]))
 import sqlalchemy as sa
 from sqlqueue._database.schema import build_tables
-from sqlqueue.install import OFFLINE_URLS, render_sql
+from sqlqueue._database.dialects.urls import OFFLINE_URLS
+from sqlqueue.install import render_sql
 print(sum("CREATE TABLE" in render_sql(build_tables(sa.MetaData()), name) for name in OFFLINE_URLS))
 """
     done = subprocess.run([sys.executable, "-c", code], cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)

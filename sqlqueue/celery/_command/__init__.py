@@ -14,6 +14,8 @@ signals. Only its pool and its consumer are replaced.
 from typing import Any
 
 from sqlqueue._model.logs import log
+from sqlqueue._queue import parts_of
+from sqlqueue._tasks.bridge import each_shard
 from sqlqueue.celery._differences import check_any_worker, check_consumer_steps, consumer_extensions
 from sqlqueue.celery._library import CeleryLibrary
 from sqlqueue.celery._logs import log_like_celerys_worker
@@ -50,5 +52,8 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
     controller.consumer_cls = consumer.attach
     controller.wait_for_soft_shutdown = consumer.wait_for_soft_shutdown
     if hasattr(controller, "ensure_started"):  # the worker of Celery's test fixture
-        library.bridge.queue.workers()  # raises without tables, for which the worker would wait
+        # Raise if the tables are old or missing, for which the worker would wait.
+        for shard in each_shard(library.bridge.queue):
+            parts_of(shard).database.refuse_old_tables()
+        library.bridge.queue.workers()
         controller.ensure_started = consumer.ensure_started
