@@ -24,10 +24,10 @@ def advise_migration(error: StatementError) -> None:
 
 def add_remedy(error: StatementError, remedy: str) -> None:
     """
-    Extend an error's message. Sentry would show the text of `add_detail` in place of the message.
+    Put a remedy on an error's first line. Sentry would show the text of `add_detail` in place of the message.
     """
     if remedy not in error.args[0]:
-        error.args = (f"{error.args[0]}\n({remedy})", *error.args[1:])
+        error.args = (f"({remedy}) {error.args[0]}", *error.args[1:])
 
 
 def unusable(error: Exception) -> UnusableDatabase:
