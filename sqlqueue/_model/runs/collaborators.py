@@ -2,7 +2,7 @@
 The protocols through which a `HandlerRun` uses objects of the layers above it.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol
 
 from .steps import StepRunner
@@ -33,11 +33,14 @@ class BlockingCaller(Protocol):
 
 class StepSource(Protocol):
     """
-    Supports the steps and checkpoints of a run. It creates the `StepRunner` on demand, because most runs need none.
+    Supports the steps and checkpoints of a run, and a task's coroutine. `HandlerCall` documents the members.
     """
 
     def has_uncommitted_writes(self) -> bool: ...
     def step_runner(self) -> StepRunner: ...
+    def await_returned[T](
+        self, returned: Coroutine[Any, Any, T], drive: Callable[[Coroutine[Any, Any, T]], Awaitable[T]], /
+    ) -> T: ...
 
 
 class RunTransaction(Protocol):

@@ -165,8 +165,9 @@ def test_whatever_makes_a_coroutine_by_declaration_is_async(plain: Queue) -> Non
     assert seen == [1, 2]
 
 
-def test_a_plain_function_that_returns_a_coroutine_is_not(plain: Queue) -> None:
-    assert "that is never run" in error_of(run(plain, lambda number: add([], number), {"number": 1}))
+def test_the_coroutine_that_a_plain_function_returns_is_awaited(plain: Queue) -> None:
+    added = []
+    assert (run(plain, lambda number: add(added, number), {"number": 1}).status, added) == (Status.DONE, [1])
 
 
 def test_a_coroutine_that_returns_another_one_has_not_done_its_work(plain: Queue) -> None:
