@@ -270,3 +270,21 @@ def test_the_report_of_a_failed_send_has_no_secret(host, monkeypatch, setup):
     sent = run_with_secrets(host, "send_in_vain")
     assert len(sent.events) == 3
     assert "s3cret" not in sent.text
+
+
+@pytest.mark.parametrize("general", ["", "LoggingIntegration()", "LoggingIntegration(event_level=logging.ERROR)"])
+def test_an_error_that_a_worker_only_logs_is_one_event(host, general):
+    sent = run(
+        host,
+        f"""
+        from sentry_sdk.integrations.logging import LoggingIntegration
+        from sqlqueue._model.logs import log
+        from sqlqueue.sentry import SqlQueueIntegration
+        from tests.support.sentry_transport import Collecting
+
+        sentry_sdk.init("http://key@sentry.invalid/1", transport=Collecting, integrations=[SqlQueueIntegration(), {general}])
+        log.warning("slow")
+        log.error("job %d is stuck", 7)
+        """,
+    )
+    assert [event["logentry"]["formatted"] for event in sent.events] == ["job 7 is stuck"]
