@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, after, database_of, microseconds, now, read_by_keys, update_row
+from sqlqueue._database import Database, after, database_of, microseconds, read_by_keys, update_row
 from sqlqueue._database.controls import TERMINATE, set_control
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._model.arguments.task_payloads import open_entry
@@ -19,7 +19,8 @@ from sqlqueue._model.text.failure import Failure, Reason
 
 __all__ = ["REVOKED", "find_revoked", "keys_in_entry", "revocation_key", "revocation_keys", "revoke", "revoked_among"]
 
-KEPT_FOR = timedelta(days=30)
+KEPT_FOR = timedelta(days=32)
+"""The 30 days for which later sends are revoked, and the margins of `_admin/storage/revocations.py`."""
 REVOKED = Failure.from_text("it was revoked", Reason.CANCELLED)
 
 
@@ -74,4 +75,4 @@ def revoked_among(connection: sa.Connection, tables: Tables, keys: Mapping[int, 
 @built_once
 def _revoked(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
-    return sa.select(keys.key).where(database.among(keys.key), sa.func.coalesce(keys.expires_at, now()) > now())
+    return sa.select(keys.key).where(database.among(keys.key))  # also an expired one, which the sweep may still renew
