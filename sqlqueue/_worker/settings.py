@@ -39,6 +39,8 @@ class Hosting(NamedTuple):
     """The worker may tune and end the process, although it does not run in the main thread."""
     is_patient: bool = False
     """The worker waits for its database indefinitely."""
+    priority_first: bool = False
+    """A higher priority wins across the worker's queues."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,13 +55,16 @@ class HostedWorker:
 
     Args:
         node: the library's name for this worker, which becomes the end of ours.
+        in_order: prefer the earlier queues, instead of serving them round-robin.
         defaults: options of the `Worker`, unless `SQLQUEUE_WORKER_OPTIONS` has them.
 
     Raises:
         OptionError: that variable is not valid.
     """
 
-    def __init__(self, queue: Queue, queues: Collection[str], *, node: str | None = None, **defaults: Any) -> None:
+    def __init__(
+        self, queue: Queue, queues: Collection[str], *, node: str | None = None, in_order: bool = False, **defaults: Any
+    ) -> None:
         options = defaults | _read_options()
         self.metrics_port: Address | None = options.pop("metrics_port", None)
         self.health_port: Address | None = options.pop("health_port", None)
@@ -77,7 +80,7 @@ class HostedWorker:
                 check_queues([name])
             except OptionError as error:
                 raise OptionError(f"the worker cannot take the queue {name!r}: {error}") from None
-        chosen = dict.fromkeys(queues, 1) if len(queues) > 1 else list(queues)
+        chosen = dict.fromkeys(queues, 1) if len(queues) > 1 and not in_order else list(queues)
         self.worker: Worker = Worker(queue.shard(shard), chosen, **options)
         if options.get("wait_for_database"):
             wait_for_tables(self.worker)

@@ -64,12 +64,13 @@ class Search:
 
     def steps(self) -> SearchSteps[None]:
         for known, lanes in self._selections:
-            if self._request.weights:
-                yield from self._by_weight(known, lanes)
-            else:
-                yield from self._by_precedence(known, lanes, self._wanted)
-            if len(self._candidates) >= self._wanted:
-                return
+            for tier in _by_priority(lanes) if self._request.priority_first else (lanes,):
+                if self._request.weights:
+                    yield from self._by_weight(known, tier)
+                else:
+                    yield from self._by_precedence(known, tier, self._wanted)
+                if len(self._candidates) >= self._wanted:
+                    return
 
     def accepts(self, step: SearchStep, rows: Sequence[ClaimedRow], began: float) -> bool:
         """
@@ -90,11 +91,13 @@ class Search:
         """
         key = attrgetter("precedence") if self._has_fair_keys else None
         candidates = sorted(self._candidates, key=key)  # the sort is stable, so the keys keep their order
-        if not self._request.weights:
-            return candidates
-        lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
-        by_weight = [lines[queue].popleft() for queue in self._queue_picks if lines.get(queue)]
-        return [*by_weight, *itertools.chain(*lines.values())]  # the rest fills chunks
+        if self._request.weights:
+            lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
+            by_weight = [lines[queue].popleft() for queue in self._queue_picks if lines.get(queue)]
+            candidates = [*by_weight, *itertools.chain(*lines.values())]  # the rest fills chunks
+        if self._request.priority_first:
+            candidates.sort(key=lambda job: job.precedence[1])
+        return candidates
 
     def _by_precedence(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> SearchSteps[None]:
         """
@@ -215,6 +218,11 @@ class Search:
     @cached_property
     def _key_load(self) -> KeyLoad:
         return self._request.key_load()
+
+
+def _by_priority(lanes: Sequence[Lane]) -> list[list[Lane]]:
+    ranks = sorted({lane.precedence[1] for lane in lanes})
+    return [[lane for lane in lanes if lane.precedence[1] == rank] for rank in ranks]
 
 
 def _without_picks(picks: list[str], queue: str, *, keep: int) -> list[str]:
