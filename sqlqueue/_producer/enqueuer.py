@@ -26,6 +26,7 @@ from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 
 from .after_commit import OpenTransaction, following
+from .joined_sends import JoinedSend
 from .joining import current_block, joining
 from .late_pushes import refuse_if_closed, refuse_if_ended
 from .pending_sends import add_send
@@ -85,11 +86,13 @@ class Enqueuer:
         if block is None or self._is_faked() or not block.is_joinable:
             send_now()
             return
-        with block.sending():
+        # The worker ends the transaction of a handler's own session.
+        send = JoinedSend(job, is_dropped_at_close=block.session is self._handler_session(_run_sessions()))
+        with block.sending(send):
             if block.session is block.sync:
-                self.enqueue(job)
+                send.push(block.sync, self.enqueue)
             else:
-                add_send(block.sync, job, send_now)
+                add_send(block.sync, send, send_now)
 
     def would_wait_for_itself(self, database: QueueDatabase) -> bool:
         """

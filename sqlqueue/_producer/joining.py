@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import sqlalchemy as sa
@@ -20,6 +20,8 @@ from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
 
 from .after_commit import ON_BEGIN
+from .closing import watch_closing
+from .joined_sends import JoinedSend
 from .pending_sends import watch_commit
 
 __all__ = ["Block", "current_block", "joining"]
@@ -46,6 +48,7 @@ class Block:
     has_transaction_ended: bool = False
     begun_by_send: object = None
     """The transaction that a send has begun, until the application's own `begin()` takes it over."""
+    sends: list[JoinedSend] = field(default_factory=list)
 
     @property
     def is_joinable(self) -> bool:
@@ -61,10 +64,12 @@ class Block:
         return self.transaction in (None, root) and not is_ending
 
     @contextmanager
-    def sending(self) -> Iterator[None]:
+    def sending(self, send: JoinedSend) -> Iterator[None]:
         """
         Wrap the push of a task, and record if it begins the transaction, which the application does not expect.
         """
+        self.sends.append(send)
+        watch_closing(self.session, self.sync)
         if self.sync.in_transaction():
             yield
             return
@@ -133,6 +138,10 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
         _blocks.set((*(other for other in _blocks.get() if other.is_open), block))
         try:
             yield
+        except BaseException as error:
+            for send in block.sends:
+                send.note_error(error)
+            raise
         finally:
             block.is_open = False
             # Not with a token: a framework may leave the block in another context than it has entered it.

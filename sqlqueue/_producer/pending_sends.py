@@ -14,17 +14,17 @@ from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util.concurrency import in_greenlet
 
-from sqlqueue._model.jobs.job import BoundJob
 from sqlqueue._model.logs import log
 
 from .after_commit import OpenTransaction
+from .joined_sends import JoinedSend
 
-__all__ = ["add_send", "watch_commit"]
+__all__ = ["add_send", "forget_pending", "pending_sends", "watch_commit"]
 
 
 @dataclass(slots=True)
 class _Send:
-    job: BoundJob
+    joined: JoinedSend
     send_now: Callable[[], object]
     """Writes the job in a transaction of its own."""
     savepoint: int | None
@@ -48,7 +48,7 @@ class _PendingSends:
         Push the buffered tasks, except inside a savepoint, whose rollback would also drop those sent before it.
         """
         while self.sends and not session.in_nested_transaction():  # other asyncio tasks may add some meanwhile
-            self.sends[0].job.push(session)  # if it raises it stays, so that no later commit succeeds without it
+            self.sends[0].joined.push(session)  # if it raises it stays, so that no later commit succeeds without it
             self.sends.popleft()
             self.unwritten.pushes.pop()
 
@@ -73,15 +73,25 @@ def watch_commit(session: Session) -> None:
         event.listen(session, "after_transaction_end", _after_end)
 
 
-def add_send(session: Session, job: BoundJob, send_now: Callable[[], object]) -> None:
+def add_send(session: Session, send: JoinedSend, send_now: Callable[[], object]) -> None:
     root = session.get_transaction() or session.begin()  # sends no SQL; without it a rollback would fire no event
     pending = _pending.get(root) or _pending.setdefault(root, _PendingSends(root))
-    pending.sends.append(_Send(job, send_now, _identity(session.get_nested_transaction())))
-    pending.unwritten.add(job.name)
+    pending.sends.append(_Send(send, send_now, _identity(session.get_nested_transaction())))
+    pending.unwritten.add(send.job.name)
     # A send from a listener is written at once, because our `before_commit` may have run already. If earlier sends are
     # pending, it has yet to run or is writing them.
     if len(pending.sends) == 1 and sys.modules.get("greenlet") and in_greenlet():
         pending.write(session)
+
+
+def pending_sends(session: Session) -> list[JoinedSend]:
+    pending = _known(session)
+    return [] if pending is None else [send.joined for send in pending.sends]
+
+
+def forget_pending(session: Session) -> None:
+    if (pending := _known(session)) is not None:
+        pending.keep([])
 
 
 def _known(session: Session) -> _PendingSends | None:
@@ -116,7 +126,7 @@ def _after_commit(session: Session) -> None:
         except Exception as error:  # it would look as if the commit had failed
             log.error(
                 "task %s was sent during a commit, and could not be written afterwards: %s",
-                send.job.name,
+                send.joined.job.name,
                 type(error).__name__,
             )
     pending.keep([])

@@ -54,6 +54,9 @@ class SessionMethods(HasParts):
         Once the transaction or the block ends, each send commits on its own again. `enqueue` uses this session too. A
         job that runs inside the block does not inherit it.
 
+        If the session is closed without a commit, a rollback or an error, its tasks are still sent. But if it has other
+        writes, which are lost, the close raises `NotTransactional`.
+
         With an AsyncSession a send is checked at once, and written before the commit.
 
         Raises:

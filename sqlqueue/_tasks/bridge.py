@@ -5,17 +5,18 @@ Turns a library's tasks into jobs, and its messages into rows.
 import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from typing import Any, cast
 
 from sqlqueue._database import DATABASE_ERRORS, database_of, kind_of
+from sqlqueue._database.connections.transaction_logs import count_writes
 from sqlqueue._execution.write_retries import Patience
 from sqlqueue._lifecycle.task_notices import NOTICE_NAMES, notice_of
 from sqlqueue._model.arguments.serialization import from_json, to_json
-from sqlqueue._model.arguments.task_payloads import StoredTask, task_entry, write_task
+from sqlqueue._model.arguments.task_payloads import StoredTask, write_task
 from sqlqueue._model.deliveries.outcomes import Resent, Rewrite, Status
 from sqlqueue._model.jobs.headers import falling_back_on
 from sqlqueue._model.jobs.job import BoundJob, Pushed
@@ -51,9 +52,15 @@ class _UniqueSend(SizedJob):
     A task to push with a unique key. A duplicate never runs, so a notice tells any sender that waits for its result.
     """
 
+    frees_key: bool = False
+
     def push(self, session: AnySession, /) -> Pushed:
-        pushed = self.pusher.push(session, self)
-        if pushed.created or self._repeats(session, pushed.id):
+        pusher = cast(Pusher, self.pusher)
+        pushed = pusher.push(session, self)
+        if pushed.created and self.frees_key:
+            pusher.free_key(session, pushed.id, self.options.shard)
+        # An owner of the key with the same task id will store the result.
+        if pushed.created or pusher.has_task(session, pushed.id, self):
             return pushed
         ending = {
             "name": self.name,
@@ -65,17 +72,6 @@ class _UniqueSend(SizedJob):
             options = replace(notice.options, shard=self.options.shard)
             self.pusher.push(session, SizedJob(notice.name, notice.payload, options, notice.pusher))
         return pushed
-
-    def _repeats(self, session: AnySession, holder: int) -> bool:
-        """
-        Whether the unique key's owner has the same task id as this send, and so will store its result.
-        """
-        stored = cast(Pusher, self.pusher).payload_of(session, holder, self.options.shard)
-        with suppress(ArgumentError):
-            theirs = task_entry(from_json(stored)) or {}
-            ours = task_entry(from_json(self.payload)) or {}
-            return theirs.get("id") == ours.get("id")
-        return False
 
 
 def _carries_message(task: StoredTask) -> bool:
@@ -111,6 +107,7 @@ class Bridge:
                 f"this queue runs the tasks of a {library.name} application already, and can have only one"
             )
         self._registry.libraries.append(library)
+        count_writes()
         # A notice may carry the arguments of any task, so they all count as sensitive.
         options = {"retry_on": Exception, "isolated": False, "keep": 0, "sensitive": ("args", "kwargs")}
         self.register([self.task(NOTICE_NAMES[library.name], lambda *args, **kwargs: None, tell, options)])
@@ -129,13 +126,16 @@ class Bridge:
     def register(self, tasks: Iterable[Task]) -> None:
         self._registry.add(*tasks)
 
-    def bind(self, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> BoundJob:
+    def bind(
+        self, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any], frees_key: bool = False
+    ) -> BoundJob:
         """
         Turn a message into a bound job.
 
         Args:
             given: the options of this send, which win over a route.
             usual: the library's default options, which a route overrides.
+            frees_key: the push itself frees a key with `unique_until="started"`, so only `unique_for` keeps it.
 
         Raises:
             ArgumentError: the message cannot be stored.
@@ -155,7 +155,7 @@ class Bridge:
                 f'on_conflict: {name} is a task, where "replace" is not possible: '
                 "its library would never learn that the message was replaced"
             )
-        return _UniqueSend(job.name, job.payload, job.options, job.pusher) if job.options.unique else job
+        return _UniqueSend(job.name, job.payload, job.options, job.pusher, frees_key) if job.options.unique else job
 
     def _checked(self, name: str, payload: str, options: PushOptions, id: str) -> BoundJob:
         """
@@ -191,7 +191,8 @@ class Bridge:
             self.send(self.bind(name, task, given, usual))
             return
         job = self.bind(name, task._replace(message={**(task.message or {}), "attempt": row.attempt}), given, usual)
-        deadline = job.options.deadline if isinstance(job.options.deadline, datetime) else row.deadline
+        kept = None if run.has_time_to_live else row.deadline
+        deadline = job.options.deadline if isinstance(job.options.deadline, datetime) else kept
         rewrite = Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline, job.options.timeout)
         run.resent = Resent(given.get("delay") or 0.0, rewrite)
 

@@ -32,6 +32,7 @@ from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import ArgumentError
 
+from .groups import group_in
 from .moving import RUN_HERE, OtherBroker, Report, Unmovable, WaitingTask
 
 __all__ = ["HandBack"]
@@ -46,6 +47,7 @@ EXPIRED = Failure.from_text("the deadline passed before it was handed back", Rea
 NOTICES = ("notices, which tell the library that a task has ended", RUN_HERE)
 NATIVE = ("native jobs", RUN_HERE)
 KEYED = ("tasks with a unique key or an order key, which a broker cannot honour", RUN_HERE)
+BEHIND = ("tasks behind one of their message group that stays", "Run this again when that one has ended.")
 LINKED = ("tasks in a native chain or batch, or with steps", RUN_HERE)
 RUNNING = (
     "tasks that are running, or whose worker has died",
@@ -86,6 +88,9 @@ class HandBack:
         self._broker = broker
         self._report = report
         self._refused: dict[int, tuple[str, str]] = {}
+        self._order_keys: dict[int, str] = {}
+        self._blocked: set[str] = set()
+        """The order keys of which a task stays, so that the later ones must stay too."""
 
     def run(self, queues: Sequence[str], *, dry_run: bool) -> None:
         """
@@ -168,33 +173,45 @@ class HandBack:
         rows = {row.id: row for row in connection.execute(query, {"ids": sorted(ids)}) if row.queue == queue}
         read_at = datetime.now(UTC)
         tasks = {}
-        for id in filter(rows.__contains__, ids):
+        for id in ids:
             try:
-                tasks[id] = self._open(rows[id])
+                if id in rows:  # otherwise it is locked, or has ended
+                    tasks[id] = self._open(rows[id])
             except Unmovable as refusal:
                 yield rows[id], refusal
         keys = {id: keys_in_entry(task.entry) for id, task in tasks.items()}
         revoked = revoked_among(connection, self._tables, keys)
-        for id, task in tasks.items():
-            row = rows[id]
-            if id in revoked:
-                yield row, ending_of(row, row.priority, REVOKED)._replace(status=Status.DISCARDED)
-            elif row.deadline is not None and row.deadline <= row.now:
-                discards = self._registry.handler_options(row.name).on_deadline == "discard"
-                status = Status.DISCARDED if discards else Status.FAILED
-                yield row, ending_of(row, row.priority, EXPIRED)._replace(status=status)
-            else:
-                try:
-                    yield row, self._broker.prepare(self._waiting(row, task, read_at))
-                except Unmovable as refusal:
-                    yield row, refusal
+        for id in ids:
+            verdict = self._verdict(rows[id], tasks[id], read_at, is_revoked=id in revoked) if id in tasks else None
+            if id in self._order_keys and not (callable(verdict) or isinstance(verdict, Ending)):
+                self._blocked.add(self._order_keys[id])
+            if verdict is not None:
+                yield rows[id], verdict
+
+    def _verdict(
+        self, row: Any, task: StoredTask, read_at: datetime, *, is_revoked: bool
+    ) -> Callable[[], object] | Ending | Unmovable:
+        if is_revoked:
+            return ending_of(row, row.priority, REVOKED)._replace(status=Status.DISCARDED)
+        if row.deadline is not None and row.deadline <= row.now:
+            discards = self._registry.handler_options(row.name).on_deadline == "discard"
+            return ending_of(row, row.priority, EXPIRED)._replace(
+                status=Status.DISCARDED if discards else Status.FAILED
+            )
+        if row.ordered_by in self._blocked:
+            return Unmovable(*BEHIND)
+        try:
+            return self._broker.prepare(self._waiting(row, task, read_at))
+        except Unmovable as refusal:
+            return refusal
 
     def _open(self, row: Any) -> StoredTask:
         if row.id in self._refused:
             raise Unmovable(*self._refused[row.id])
         if row.lease_end is not None:
             raise Unmovable(*RUNNING)
-        if row.unique_key is not None or row.ordered_by is not None:
+        is_in_group = self._broker.has_groups and group_in(row.queue, row.ordered_by or "") is not None
+        if row.unique_key is not None or not (row.ordered_by is None or is_in_group):
             raise Unmovable(*KEYED)
         if row.batch_id is not None or row.is_chained or ending_of(row, row.priority).has_steps:
             raise Unmovable(*LINKED)
@@ -223,6 +240,7 @@ class HandBack:
             due_at=read_at + (row.due - row.now) if row.due > row.now else None,
             deadline=row.deadline,
             has_started_over=row.attempts < (task.message or {}).get("attempt", 0),
+            group=group_in(row.queue, row.ordered_by or ""),
         )
 
     # --- finding and reporting
@@ -245,12 +263,15 @@ class HandBack:
 
     def _task_ids(self, queue: str) -> list[int]:
         """
-        The ids of a queue's tasks, in claim order.
+        The ids of a queue's tasks, in claim order. Those with an order key come last, in push order.
         """
         jobs = self._tables.jobs
         chosen = jobs.c.queue == queue
-        query = sa.select(jobs.c.id).where(chosen, self._is_task(jobs, chosen))
-        return [row.id for row in self._rows(query.order_by(jobs.c.priority.desc(), _due(jobs), jobs.c.id))]
+        query = sa.select(jobs.c.id, jobs.c.ordered_by).where(chosen, self._is_task(jobs, chosen))
+        rows = self._rows(query.order_by(jobs.c.priority.desc(), _due(jobs), jobs.c.id))
+        self._order_keys = {row.id: row.ordered_by for row in rows if row.ordered_by is not None}
+        self._blocked = set()
+        return [*(row.id for row in rows if row.ordered_by is None), *sorted(self._order_keys)]
 
     def _report_rest(self, queue: str, *, dry_run: bool) -> None:
         jobs = self._tables.jobs

@@ -106,12 +106,17 @@ class WaitingTask(NamedTuple):
     deadline: datetime | None
     has_started_over: bool
     """It has come back from the failed table, so the retries in its message do not count."""
+    group: str | None
+    """The message group of a FIFO queue that its order key stands for."""
 
 
 class OtherBroker(Protocol):
     """
     An open connection to a library's broker. Every call raises `BrokerError` if the connection fails.
     """
+
+    has_groups: bool
+    """It keeps the order of the message groups of a FIFO queue, as SQS does."""
 
     def take_over(self, queues: Sequence[str], report: Report, *, held: bool, dry_run: bool) -> None:
         """

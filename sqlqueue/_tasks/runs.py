@@ -33,6 +33,8 @@ class TaskRun:
         self.delivery = run.delivery
         self.has_started_over: bool = self.delivery.attempt <= (task.message or {}).get("attempt", 0)
         """It has come back from the failed table after retries of its own."""
+        self.has_time_to_live = "ttl" in (task.message or {})
+        """Its deadline limits only the wait for this start."""
         self.is_notice = "ending" in task.entry
         self.id = ""
         """The library's id of the task."""

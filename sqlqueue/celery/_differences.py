@@ -3,7 +3,7 @@ Startup warnings and errors for Celery configuration that sqlqueue does not hono
 """
 
 import weakref
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, NoReturn
 
 from celery.app.defaults import DEFAULTS
@@ -17,6 +17,8 @@ from sqlqueue._model.logs import log
 from sqlqueue._tasks.versions import warn_if_untested
 from sqlqueue.errors import NotConfigured
 
+from ._backends import is_in_database
+from ._broker_options import check_queue, order_strategy
 from ._events import NO_EVENTS
 
 __all__ = [
@@ -69,10 +71,14 @@ def check_consumer_steps(app: Celery, *, keeps_broker: bool) -> None:
         )
 
 
-def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) -> None:
+def check_any_worker(app: Celery, moved: Container[str] | None, *, has_schedules: bool, wants_events: bool) -> None:
     """
-    Warn of configuration that needs a broker or Celery's consumer, or that a database outage would break.
+    Refuse or report configuration that needs a broker or Celery's consumer, or that a database outage would break.
     """
+    order_strategy(app)
+    for name, queue in app.amqp.queues.consume_from.items():
+        if moved is None or name in moved:
+            check_queue(app, queue)
     warn_if_untested("Celery", celery.__version__)
     _check_backend(app.backend)
     if wants_events:
@@ -90,11 +96,10 @@ def check_any_worker(app: Celery, *, has_schedules: bool, wants_events: bool) ->
 
 
 def _check_backend(backend: Any) -> None:
-    is_database = any(base.__module__ == "celery.backends.database" for base in type(backend).__mro__)
-    if is_database and not (backend.always_retry and backend.max_retries >= MIN_BACKEND_RETRIES):
+    if is_in_database(backend) and not (backend.always_retry and backend.max_retries >= MIN_BACKEND_RETRIES):
         log.warning(
             "the result backend gives up during a short outage of its database, which can strand a chord: "
-            "set result_backend_always_retry=True and result_backend_max_retries=100"
+            "remove the settings result_backend_always_retry and result_backend_max_retries"
         )
 
 
@@ -146,7 +151,9 @@ def _differences(app: Celery, process: Process, pool: str, forks: bool) -> Itera
             yield f"Celery's signal {name} is not sent here"
     if not forks and pool not in IN_THREADS and _has_init_receivers():
         yield "without --fork, tasks run in new processes, which inherit nothing from worker_init and celeryd_init"
-    if not process.has_weights and (len(process.queues) > 1 or (not process.queues and _has_several_queues(app))):
+    if order_strategy(app) != "round_robin":
+        yield "queue_order_strategy has no effect here: --queue gives the order of the queues"
+    elif not process.has_weights and (len(process.queues) > 1 or (not process.queues and _has_several_queues(app))):
         yield "queues without weights are not served round-robin here, so a backlog in one delays the others"
 
 

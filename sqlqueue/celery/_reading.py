@@ -3,19 +3,24 @@ The queries for `celery inspect`, probes and queue counts.
 """
 
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 import sqlalchemy as sa
 from kombu.exceptions import OperationalError
 
 from sqlqueue._admin.jobs.states import in_state
 from sqlqueue._consumer.lanes import find_lanes, in_lane
-from sqlqueue._database import DATABASE_ERRORS, by_ready_index, first_line, now
-from sqlqueue._database.schema import FAR, Tables
+from sqlqueue._database import DATABASE_ERRORS, after, by_ready_index, first_line, microseconds, now
+from sqlqueue._database.schema import Tables
+from sqlqueue._driver.claim import MAX_LEASE
 from sqlqueue._driver.states import lease_end, leased_by
+from sqlqueue._model.arguments.serialization import from_json
+from sqlqueue._model.arguments.task_payloads import open_entry
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._tasks.bridge import each_shard
+from sqlqueue.errors import ArgumentError
 
-__all__ = ["Unreachable", "count_due", "held_jobs", "read_shards"]
+__all__ = ["Unreachable", "count_due", "held_jobs", "held_task_ids", "read_shards"]
 
 
 class Unreachable(OperationalError):  # type: ignore[misc]  # Kombu has no types
@@ -51,15 +56,27 @@ def count_due(connection: sa.Connection, tables: Tables, queue: str) -> int:
     return sum(connection.execute(query).scalar_one() for query in queries)
 
 
-def held_jobs(connection: sa.Connection, tables: Tables, workers: Collection[str]) -> list[sa.RowMapping]:
+def held_jobs(connection: sa.Connection, tables: Tables, workers: Collection[str] | None = None) -> list[sa.RowMapping]:
     """
-    The jobs that these workers have claimed and not settled. Reads the scheduled jobs too, but not the backlog.
+    The jobs that these workers, or any, have claimed and not settled. Reads the jobs that are due soon, but no backlog.
     """
     jobs = tables.jobs
     columns = sa.select(jobs, leased_by(jobs).label("worker"), sa.literal("running").label("state"))
-    not_due = columns.where(jobs.c.available_at.between(now(), FAR))
-    held = not_due.where(leased_by(jobs).in_(workers), lease_end(jobs) > now())
+    held = columns.where(
+        jobs.c.available_at.between(now(), after(microseconds(2 * MAX_LEASE))), lease_end(jobs) > now()
+    )
+    if workers is not None:
+        held = held.where(leased_by(jobs).in_(workers))
     rows: list[sa.RowMapping] = []
     for lane in find_lanes(connection, tables, ()):
         rows += connection.execute(by_ready_index(held.where(*in_lane(tables, lane)), tables)).mappings()
     return rows
+
+
+def held_task_ids(queue: Queue) -> set[object]:
+    ids = set()
+    for rows in read_shards(queue, held_jobs, needs_all=True).values():
+        for row in rows:
+            with suppress(ArgumentError):  # its worker is about to fail it
+                ids.add((open_entry(from_json(row["payload"])) or {}).get("id"))
+    return ids

@@ -40,10 +40,10 @@ def bound_queues(
     Args:
         is_virtual: Kombu has routed the message, whichever broker the application's settings name.
     """
-    known = app.amqp.queues
+    own = {queue.name: queue for queue in declared if isinstance(queue, kombu.Queue)}
     if not exchange:
-        return [known.get(key) or kombu.Queue(key)]
-    queues = {**known, **{queue.name: queue for queue in declared if isinstance(queue, kombu.Queue)}}
+        return [own.get(key) or app.amqp.queues.get(key) or kombu.Queue(key)]
+    queues = {**app.amqp.queues, **own}
     is_delayed = exchange.startswith(DELAYED_EXCHANGES)
     plain_key = DELAY.sub("", key)
     reached = _exchanges_after_delay(queues.values(), plain_key) if is_delayed else {exchange}

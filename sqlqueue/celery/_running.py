@@ -2,6 +2,7 @@
 Runs a task through `celery.app.trace`, as Celery's worker does.
 """
 
+import inspect
 import logging
 import math
 import os
@@ -28,6 +29,11 @@ from ._requests import WorkerInfo, make_request, state_of, wait_for_chord
 from ._retries import NOT_SENT, RetryWatch
 
 __all__ = ["Runner"]
+
+NEVER_RUN = (
+    "the task has returned a coroutine or an async generator, whose work is not done: "
+    "make it an async def without yield, and give its decorators functools.wraps"
+)
 
 
 class Runner:
@@ -106,6 +112,8 @@ class Runner:
             request.on_success((bool(problem), result if problem else shown, took))
         finally:
             state.task_ready(request)
+        if inspect.iscoroutine(result) or inspect.isasyncgen(result):
+            raise TypeError(NEVER_RUN)
         return problem
 
 

@@ -3,11 +3,9 @@ The Kombu producer that writes Celery's messages as jobs.
 """
 
 import math
-import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
-from datetime import UTC, datetime
-from functools import cache
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import kombu
@@ -22,18 +20,21 @@ from celery import signals
 from sqlqueue._database.dialects.urls import BROKER_SCHEME
 from sqlqueue._model.arguments.task_payloads import StoredTask
 from sqlqueue._model.jobs.job import BoundJob
-from sqlqueue._model.logs import log, warn
-from sqlqueue._tasks.bridge import SEND_OPTIONS, clamped
+from sqlqueue._model.jobs.options import Key
+from sqlqueue._model.logs import warn
+from sqlqueue._tasks.bridge import SEND_OPTIONS
+from sqlqueue._tasks.groups import is_fifo, order_key
 from sqlqueue._tasks.runs import TaskRun, current_task
 from sqlqueue._tasks.text import not_json, parse
 from sqlqueue.errors import NotConfigured, OptionError
 
+from ._broker_options import check_queue, check_route, delay_of, first_priority_of, job_priority, time_to_live
 from ._control import revocation_keys
 from ._library import CeleryLibrary
 from ._routing import bound_queues
 from ._transport import connection
 
-__all__ = ["Producer", "first_priority_of"]
+__all__ = ["DEDUPLICATED_FOR", "Producer"]
 
 MAX_COUNTED_RETRIES = 1000
 PATIENCE_OF_BROKERS_WORKER = 300.0
@@ -49,11 +50,8 @@ FOR_THE_BROKER = (
     "timeout",
 )
 """Arguments of `publish` that say how a message travels. They are not stored."""
-FOR_SQS = {
-    "MessageGroupId": "fair_by= for fairness, or ordered_by= in place of a FIFO queue",
-    "MessageDeduplicationId": "unique=",
-}
-"""Options of a send that only SQS knows, and what replaces them."""
+DEDUPLICATED_FOR = 300.0
+"""Seconds for which SQS drops further messages with a `MessageDeduplicationId`."""
 
 _is_beat = ContextVar("sqlqueue_is_beat", default=False)
 """Beat waits for the database. It would only log a failed send, and skip a nightly task because of a restart."""
@@ -66,7 +64,6 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         self._app = library.app
         self._library = library
         self._first_priority = first_priority
-        self._warn_once = cache(log.warning)
 
     def publish(
         self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any
@@ -80,14 +77,18 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         patience = _patience(properties.get("retry_policy")) if properties.get("retry") else 0.0
         if not patience and self._library.queues is not None and self._is_in_brokers_worker():
             patience = PATIENCE_OF_BROKERS_WORKER
+        queues = self._queues(
+            getattr(exchange, "name", exchange), routing_key, headers, properties.get("declare") or ()
+        )
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
-        self._warn_of_sqs_options(properties)
         if serializer == "pickle":
             raise not_json(serializer)
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
         form = {"content_type": content_type, "encoding": encoding}
-        for queue in self._queues(getattr(exchange, "name", exchange), routing_key, headers):
-            job = self.bind(parse(text, str(serializer)), form, headers, properties, queue, run=current_task())
+        for queue in queues:
+            delay = delay_of(self._app, queue, properties)
+            message = parse(text, str(serializer))
+            job = self.bind(message, form, headers, properties, queue, run=current_task(), delay=delay)
             if job is not None:
                 self._library.bridge.send(job, patience)
 
@@ -95,23 +96,23 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         task = self._app.current_worker_task
         return task is not None and not task.request.is_eager and current_task() is None
 
-    def _warn_of_sqs_options(self, properties: Mapping[str, Any]) -> None:
-        for name, instead in FOR_SQS.items():
-            if properties.get(name):
-                self._warn_once("%s has no effect without SQS: send the task with %s", name, instead)
-
     def bind(
         self,
         body: Any,
         form: dict[str, str],
         headers: Mapping[str, Any],
         properties: Mapping[str, Any],
-        queue: str,
+        queue: kombu.Queue,
         *,
         run: TaskRun | None,
+        delay: float = 0.0,
+        deduplicated_for: float = DEDUPLICATED_FOR,
     ) -> BoundJob | None:
         """
         The job for a message, or None for a retry of the running task, which is recorded in `run`.
+
+        Args:
+            delay: seconds before which it is not due, whatever its ETA.
         """
         args, kwargs, embed = body
         name = headers["task"]
@@ -125,36 +126,46 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         keys = revocation_keys([headers["id"]], headers.get("stamps") or {})
         entry = {"id": str(headers["id"]), "links": has_links, "awaited": is_awaited, "revoked_by": keys}
         metadata = parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
-        message = form | {"embed": embed} | metadata
+        # Celery itself sets `expiration` for a task that expires, and that counts from the send.
+        ttl = time_to_live(self._app, queue, None if headers.get("expires") else properties.get("expiration"))
+        message = form | {"embed": embed} | metadata | ({} if ttl is None else {"ttl": ttl})
         stored = StoredTask(args, kwargs, message, entry)
 
         given = {option: properties.get(option) for option in SEND_OPTIONS}
+        usual: dict[str, Any] = {"queue": queue.name, **_group_options(queue.name, properties)}
         now = datetime.now(UTC)
         eta = self._instant(headers.get("eta"))
         expires = self._instant(headers.get("expires"))
-        if eta is not None:  # relative, because Celery has used this host's clock
-            given["delay"] = max((eta - now).total_seconds(), 0.0)
+        if eta is not None or delay:  # relative, because Celery has used this host's clock
+            delay = max(((eta or now) - now).total_seconds(), delay)
+            given["delay"] = delay
+        if ttl is not None:
+            stale = now + timedelta(seconds=delay + ttl)
+            expires = min(expires or stale, stale)
         limit = (headers.get("timelimit") or [None])[0]
         if limit and limit != getattr(task, "time_limit", None):
             given["timeout"] = limit
-        usual: dict[str, Any] = {"queue": queue}
         if (priority := properties.get("priority")) is not None:
             options = usual if priority == getattr(task, "priority", None) else given
-            options["priority"] = clamped(priority * self._direction()) if priority else 0
+            options["priority"] = job_priority(self._app, queue, priority, self._first()) if priority else 0
         if run is not None and run.id == headers["id"] and (headers.get("retries") or 0) > run.retries:
-            bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, usual)
+            bridge.resend(run, name, stored, given | {"queue": queue.name, "deadline": expires}, usual)
             return None
         given["deadline"] = expires and max((expires - now).total_seconds(), 0.0)
-        if queue != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
-            given["queue"] = queue
-        return bridge.bind(name, stored, given, usual)
+        if queue.name != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
+            given["queue"] = queue.name
+        repeatable = properties.get("MessageDeduplicationId") if is_fifo(queue.name) else None
+        if repeatable is None or given["unique"] is not None or deduplicated_for <= 0:
+            return bridge.bind(name, stored, given, usual)
+        given |= {"unique": Key(f"{queue.name}/{repeatable}"), "unique_for": deduplicated_for}
+        return bridge.bind(name, stored, given | {"unique_until": "started"}, usual, frees_key=True)
 
     def _instant(self, value: object) -> datetime | None:
         return maybe_make_aware(maybe_iso8601(value), self._app.timezone, naive_as_utc=False) if value else None
 
-    def _direction(self) -> int:
+    def _first(self) -> str:
         if self._first_priority is not None:
-            return -1 if self._first_priority == "lowest" else 1
+            return self._first_priority
         broker = self._app.conf.broker_transport or self._app.conf.broker_write_url
         if not broker or str(broker).startswith(BROKER_SCHEME):
             warn(
@@ -162,16 +173,16 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
                 'If you used Redis, call attach(…, first_priority="lowest"), '
                 "or with the loader set CELERY_SQLQUEUE_FIRST_PRIORITY=lowest"
             )
-        return -1 if first_priority_of(str(broker)) == "lowest" else 1
+        return first_priority_of(str(broker))
 
-    def _queues(self, exchange: str, key: str, headers: Mapping[str, Any]) -> list[str]:
+    def _queues(
+        self, exchange: str, key: str, headers: Mapping[str, Any], declared: Iterable[Any]
+    ) -> list[kombu.Queue]:
         """
-        The queues that a broker would route the message to.
+        The queues that a broker would route the message to. All are checked before any gets its job.
         """
-        if not exchange:
-            return [key]
-        found = bound_queues(self._app, exchange, key, headers=headers)
-        if any(isinstance(queue, Broadcast) for queue in found):
+        found = bound_queues(self._app, exchange, key, headers=headers, declared=declared)
+        if exchange and any(isinstance(queue, Broadcast) for queue in found):
             raise NotConfigured(
                 "a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each"
             )
@@ -179,11 +190,20 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             raise OptionError(
                 f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}"
             )
-        return [queue.name for queue in found]
+        for queue in found:
+            check_route(queue, exchange, headers)
+            check_queue(self._app, queue)
+        return found
 
 
-def first_priority_of(broker: str) -> str:
-    return "lowest" if re.search("^[^:]*(redis|sentinel|valkey)", broker, re.IGNORECASE) else "highest"
+def _group_options(queue: str, properties: Mapping[str, Any]) -> dict[str, str]:
+    """
+    A message group is an order on a FIFO queue of SQS, where Kombu always sends one, and a tenant on other queues.
+    """
+    group = properties.get("MessageGroupId")
+    if is_fifo(queue):
+        return {"ordered_by": order_key(queue, "default" if group is None else str(group))}
+    return {} if group is None else {"fair_by": str(group)}
 
 
 def _patience(policy: Mapping[str, Any] | None) -> float:

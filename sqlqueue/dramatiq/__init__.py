@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any, Never, NoReturn
 
 from dramatiq.broker import Broker
 from dramatiq.common import current_millis, dq_name, q_name
@@ -23,6 +23,7 @@ from sqlqueue._tasks.bridge import SEND_OPTIONS, Bridge, clamped, each_shard
 from sqlqueue._tasks.runs import TaskRun, current_task
 from sqlqueue.errors import NotConfigured
 
+from ._differences import refuse_options
 from ._hooks import DramatiqHooks
 from ._library import DramatiqLibrary
 from ._messages import encode_fields
@@ -44,13 +45,22 @@ class SqlQueueBroker(Broker):
         middleware: as for Dramatiq's brokers. The default is Dramatiq's default middleware.
         default_shard: for a queue with shards, the shard for sends that name none, outside of `joining` and of jobs.
 
+    Raises:
+        OptionError: an option of another broker. The message names what replaces it.
+
     Example:
         `dramatiq.set_broker(SqlQueueBroker(queue))`
     """
 
     def __init__(
-        self, queue: Queue, *, middleware: list[Middleware] | None = None, default_shard: str | None = None
+        self,
+        queue: Queue,
+        *,
+        middleware: list[Middleware] | None = None,
+        default_shard: str | None = None,
+        **options: Never,
     ) -> None:
+        refuse_options(queue, options)
         self._library = DramatiqLibrary(self, self._prepare_write)
         self._bridge = Bridge(queue, self._library, self._library.tell, default_shard)
         self._takeovers: dict[dramatiq.Worker, Takeover] = {}

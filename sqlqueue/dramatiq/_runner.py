@@ -215,7 +215,7 @@ class Runner:
             # The servers outlive this worker.
             hosted.metrics_port = None
             hosted.health_port = None
-            hosted.start(Hosting(owns_process=self._command is not None))
+            hosted.start(Hosting(owns_process=self._command is not None, priority_first=True))
             self._hosted = hosted
             self._is_replaced = False
         return hosted

@@ -301,8 +301,9 @@ attach(tasks := Celery(broker="amqp://unused"), queue)
 @tasks.task
 def task(ending): ...
 """
+ENDINGS = ("commit", "rollback", "nothing", "abort", "error")
 FASTAPI_REQUESTS = f"""
-from fastapi import Depends
+from fastapi import Depends, HTTPException
 from fastapi.testclient import TestClient
 from dependencies import joined_session
 from shop_api import app, queue
@@ -310,13 +311,16 @@ from shop_api import app, queue
 @app.post("/{{ending}}")
 async def send(ending: str, session=Depends(joined_session)):
     task.apply_async((ending,), countdown=3600)
-    await getattr(session, ending)()
+    if ending in ("commit", "rollback"):
+        await getattr(session, ending)()
+    elif ending != "nothing":
+        raise HTTPException(409) if ending == "abort" else KeyError
 
-with TestClient(app) as client:
-    for ending in ("commit", "rollback"):
-        client.post(f"/{{ending}}").raise_for_status()
+with TestClient(app, raise_server_exceptions=False) as client:
+    assert [client.post(f"/{{ending}}").status_code for ending in {ENDINGS}] == [200, 200, 200, 409, 500]
 """
 FLASK_REQUESTS = f"""
+from flask import abort
 from hooks import join_each_request
 from shop import create_app, db, queue
 {A_TASK}
@@ -325,13 +329,15 @@ join_each_request(app := create_app())
 @app.post("/<ending>")
 def send(ending):
     task.delay(ending)
-    getattr(db.session, ending)()
+    if ending in ("commit", "rollback"):
+        getattr(db.session, ending)()
+    elif ending != "nothing":
+        raise abort(409) if ending == "abort" else KeyError
     return ""
 
 with app.app_context():
     db.create_all()
-for ending in ("commit", "rollback"):
-    assert app.test_client().post(f"/{{ending}}").status_code == 200
+assert [app.test_client().post(f"/{{ending}}").status_code for ending in {ENDINGS}] == [200, 200, 200, 409, 500]
 """
 
 
@@ -341,11 +347,12 @@ for ending in ("commit", "rollback"):
     [("fastapi.md", "aiosqlite", FASTAPI_REQUESTS), ("flask.md", None, FLASK_REQUESTS)],
     ids=["fastapi", "flask"],
 )
-def test_a_request_that_rolls_back_leaves_no_task(follow, fresh_database, page, driver, requests):
+def test_a_request_sends_its_task_unless_it_rolls_back_or_fails(follow, fresh_database, page, driver, requests):
     application = follow(page, driver)
     application.save((ROOT / "docs/guides/pushing.md").read_text())
     application.run(requests)
-    assert [json.loads(payload)["ending"] for (payload,) in fresh_database.committed("SELECT payload FROM sqlqueue_jobs")] == ["commit"]
+    rows = fresh_database.committed("SELECT payload FROM sqlqueue_jobs ORDER BY id")
+    assert [json.loads(payload)["ending"] for (payload,) in rows] == ["commit", "nothing"]
 
 
 @pytest.mark.databases("sqlite")

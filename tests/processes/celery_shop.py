@@ -4,6 +4,7 @@ A Celery application that depends on what its worker does around tasks. It uses 
 It writes to files in the current directory. SHOP_SETTINGS has further settings, and SHOP_USES names optional parts.
 """
 
+import asyncio
 import ctypes
 import json
 import logging.config
@@ -12,6 +13,7 @@ import signal
 import subprocess
 import threading
 import time
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from celery import Celery, bootsteps, chord, signals
@@ -19,6 +21,7 @@ from celery.exceptions import SoftTimeLimitExceeded, WorkerShutdown
 from celery.utils.log import get_task_logger
 
 USES = os.environ.get("SHOP_USES", "").split()
+LOOPS = []
 if "django" in USES:
     os.environ["DJANGO_SETTINGS_MODULE"] = __name__
     DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "django.db"}}
@@ -29,7 +32,12 @@ if "SHOP_BROKER" not in os.environ:
     from sqlqueue import Queue
     from sqlqueue.celery import attach
 
-    queue = Queue(os.environ["SQLQUEUE_URL"])
+    @asynccontextmanager
+    async def lifespan():
+        LOOPS.append(asyncio.get_running_loop())
+        yield
+
+    queue = Queue(os.environ["SQLQUEUE_URL"], lifespan=lifespan)
     attach(app, queue)
     if "native" in USES:
         queue.job(name="native")(lambda: note("ran", "native"))
@@ -167,6 +175,19 @@ def sleep(is_stubborn=False):
     while True:
         try:
             time.sleep(60)
+        except SoftTimeLimitExceeded:
+            if not is_stubborn:
+                return "tidied"
+
+
+@app.task(name="nap", bind=True, default_retry_delay=0)
+async def nap(self, seconds, is_stubborn=False):
+    if not self.request.retries:
+        raise self.retry()
+    while True:
+        try:
+            await asyncio.sleep(seconds)
+            return [self.request.id, [asyncio.get_running_loop()] == LOOPS]
         except SoftTimeLimitExceeded:
             if not is_stubborn:
                 return "tidied"

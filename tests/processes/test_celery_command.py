@@ -59,6 +59,12 @@ def shop(request, host, monkeypatch):
         yield Shop(host, stack.enter_context(app), monkeypatch)
 
 
+@pytest.fixture
+def app_on_redis(shop, monkeypatch):
+    """The sender and the worker have a broker URL that names Redis, which only the control uses."""
+    monkeypatch.setenv("CELERY_BROKER_URL", os.environ.get("SHOP_BROKER", "redis://127.0.0.1:1"))
+
+
 def outcome(result):
     eventually(result.ready)
     return type(result.result) if isinstance(result.result, Exception) else result.result
@@ -121,6 +127,32 @@ def test_the_chosen_queues_take_turns_at_the_configured_concurrency(shop, host):
     assert worker.stop() == 0
     ran = host.notes("ran")
     assert (ran[1::2], "mail" in ran[::2][:3]) == (["end"] * 31, True)
+
+
+@with_control
+@pytest.mark.parametrize(
+    ("strategy", "expected"), [("round_robin", None), ("priority", "mail " * 4 + "bulk " * 4), ("sorted", "bulk " * 4 + "mail " * 4)]
+)
+def test_on_redis_a_priority_counts_across_queues(shop, host, app_on_redis, strategy, expected):
+    shop.configure(worker_prefetch_multiplier=1, broker_transport_options={"queue_order_strategy": strategy})
+    for queue, priority, count in (("bulk", 9, 20), ("bulk", 3, 4), ("mail", 5, 4), ("urgent", 0, 20)):
+        for _ in range(count):
+            shop.send("mark", (f"{queue}{priority // 3}",), queue=queue, priority=priority)
+    shop.start("-c 1 -P solo -Q mail,bulk,urgent")
+    ran = host.notes("ran", 96)[::2]
+    assert (ran[:20], ran[28:]) == (["urgent0"] * 20, ["bulk3"] * 20)
+    middle = [label[:-1] for label in ran[20:28]]
+    assert middle == expected.split() if expected else set(middle[:4]) == {"mail", "bulk"}
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_an_async_task_has_its_request_retries_time_limits_and_the_lifespan(shop, pool):
+    shop.start(f"-c 2 -P {pool}")
+    result = shop.send("nap", [0])
+    assert outcome(result) == [result.id, True]
+    limits = {"soft_time_limit": 0.2, "time_limit": 1}
+    results = [shop.send("nap", [60, is_stubborn], **limits) for is_stubborn in (False, True)]
+    assert [*map(outcome, results)] == ["tidied", TimeLimitExceeded]
 
 
 @with_control

@@ -1,18 +1,21 @@
 """
-Celery's `take-over` from an SQS emulator.
+Celery's `take-over` and `hand-back` with an SQS emulator.
 """
 
 from __future__ import annotations
 
 import json
 import sys
+import time
 import uuid
-from types import ModuleType
+from base64 import b64decode
+from types import ModuleType, SimpleNamespace
 
 import kombu
 import pytest
 
 from sqlqueue.celery import attach
+from sqlqueue.testing import Clock
 from tests.support.brokers import PASSWORD, SQS
 from tests.support.cli import run
 from tests.support.workers import jobs
@@ -41,6 +44,20 @@ class Shop:
         result = run("take-over", self.url, *arguments, "--app", "sqs_shop:app")
         assert result.exit_code == code, result.stdout + result.stderr
         return result.stdout + result.stderr
+
+    def hand_back(self, code=0):
+        result = run("hand-back", self.url, "--app", "sqs_shop:app")
+        assert result.exit_code == code, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    def received(self):
+        """The argument, the group and the deduplication id of each message."""
+        [url] = self.urls()
+        found = []
+        for message in self.client.receive_message(QueueUrl=url, MaxNumberOfMessages=10, MessageSystemAttributeNames=["All"])["Messages"]:
+            [[number], *_] = json.loads(b64decode(json.loads(b64decode(message["Body"]))["body"]))
+            found.append((number, message["Attributes"]["MessageGroupId"], message["Attributes"]["MessageDeduplicationId"]))
+        return found
 
     def urls(self):
         return self.client.list_queues(QueueNamePrefix=self.prefix).get("QueueUrls", [])
@@ -91,24 +108,62 @@ def test_a_task_that_stays_does_not_create_the_queue_that_it_was_sent_to(shop):
     assert shop.urls() == [dead]
 
 
-def test_the_loss_of_a_fifo_queues_order_is_warned_of(shop, queue):
-    for number in range(3):
-        shop.old.send_task("add", [number], queue="mail.fifo", MessageGroupId="ann")
-    for options in (["--dry-run"], []):
-        text = shop.take_over("mail.fifo", *options)
-        assert (text.count("message groups of mail.fifo are not kept"), "ordered_by=" in text, "fair_by=" in text) == (1, True, False)
-    assert len(queue.find()) == 3
+def send(app, number, group="ann", repeatable=None, **options):
+    ids = {"MessageGroupId": group, "MessageDeduplicationId": repeatable or f"id-{number}"}
+    return app.send_task("add", [number], queue="mail.fifo", **ids, **options)
 
 
-def test_a_route_keeps_the_order_of_a_fifo_queue(shop, queue, observer):
-    for number in range(3):
-        shop.old.send_task("add", [number], queue="mail.fifo", MessageGroupId="ann")
-    queue.route("add", ordered_by="mail")
+def test_a_group_is_taken_over_in_order_and_its_ids_still_count(shop, queue, observer):
+    for number in (0, 1, 2, 2):
+        send(shop.old, number)
     shop.take_over("mail.fifo")
+    send(shop.new, 2, ignore_result=True)
     found = [(row["ordered_by"], json.loads(row["payload"])["*args"]) for row in jobs(observer, queue)]
-    assert found == [("mail", [number]) for number in range(3)]
+    assert found == [("mail.fifo/ann", [number]) for number in range(3)]
 
 
-def test_the_loss_of_a_standard_queues_groups_is_warned_of(shop):
+def test_the_id_of_an_old_message_counts_no_more(shop, queue, monkeypatch):
+    send(shop.old, 0)
+    later = time.time() + 301
+    monkeypatch.setattr("sqlqueue.celery._moving.messages.time", SimpleNamespace(time=lambda: later))
+    shop.take_over("mail.fifo")
+    send(shop.new, 0, ignore_result=True)
+    assert len(queue.find()) == 2
+
+
+def test_the_groups_of_a_standard_queue_stay_tenants(shop, queue, observer):
     shop.old.send_task("add", queue="mail", MessageGroupId="ann")
-    assert "fair_by=" in shop.take_over("mail")
+    shop.take_over("mail")
+    assert [row["fair_key"] for row in jobs(observer, queue)] == ["mail/0/ann"]
+
+
+def test_a_group_is_handed_back_in_order_with_both_ids(shop, queue):
+    """T5"""
+    for number, priority in enumerate((0, 9, 5)):
+        send(shop.new, number, priority=priority)
+    shop.hand_back()
+    assert shop.received() == [(number, "ann", f"id-{number}") for number in range(3)]
+
+
+def test_sqs_drops_no_task_for_an_id_that_it_remembers(shop, queue):
+    send(shop.old, 0)
+    shop.take_over("mail.fifo")
+    for number in (1, 2):
+        send(shop.new, number, repeatable="same")
+        Clock(queue).advance(301)
+    shop.hand_back()
+    assert [number for number, *_ in shop.received()] == [0, 1, 2]
+
+
+def test_tasks_stay_behind_one_of_their_group_that_stays(shop, queue):
+    """T5"""
+    for number, group in enumerate(("ann", "ann", "bob")):
+        send(shop.new, number, group)
+    shop.new.send_task("add", [3], queue="mail.fifo", ordered_by="own")
+    assert len(queue.claim("mail.fifo", limit=1)) == 1
+    text = shop.hand_back(code=1)
+    assert ("behind one of their message group that stays (1)" in text, "an order key, which a broker cannot honour (1)" in text) == (
+        True,
+        True,
+    )
+    assert shop.received() == [(2, "bob", "id-2")]

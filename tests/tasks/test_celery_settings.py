@@ -41,7 +41,7 @@ HONOURED = {
         task_acks_late task_acks_on_failure task_acks_on_failure_or_timeout task_acks_on_timeout task_default_exchange
         task_default_exchange_type task_create_missing_queue_exchange_type task_default_priority task_default_queue
         task_default_rate_limit task_default_routing_key task_queues task_reject_on_worker_lost worker_disable_rate_limits
-        task_publish_retry task_publish_retry_policy
+        task_publish_retry task_publish_retry_policy task_queue_max_priority
         broker_url broker_write_url broker_transport broker_transport_options signal:task_received signal:task_revoked""",
     "by our pool and consumer: see processes/test_celery_command.py": """
         broker_connection_retry broker_connection_retry_on_startup task_retry_on_worker_lost task_soft_time_limit task_time_limit
@@ -56,7 +56,7 @@ WITHOUT_MEANING = {
         broker_heartbeat_checkrate broker_host broker_login_method broker_native_delayed_delivery_queue_type broker_password
         broker_pool_acquire_timeout broker_pool_limit broker_port broker_read_url broker_use_ssl broker_user broker_vhost
         task_compression task_create_missing_queue_type task_default_delivery_mode task_default_queue_type
-        task_queue_max_priority worker_cancel_long_running_tasks_on_connection_loss
+        worker_cancel_long_running_tasks_on_connection_loss
         worker_detect_quorum_queues""",
     "workers exchange no messages, and revocations are in the database": """
         control_* event_* beat_remote_control_max_tick_age worker_enable_remote_control worker_pool_restarts worker_state_db
@@ -122,13 +122,6 @@ def test_what_has_no_effect_is_warned_about(use, caplog, name):
     value, words = WARNED[name]
     use(name, value)
     assert words in caplog.text
-
-
-@pytest.mark.parametrize(("option", "words"), [("MessageGroupId", "ordered_by="), ("MessageDeduplicationId", "unique=")])
-def test_an_option_of_sqs_is_warned_about_once(app, queue, caplog, option, words):
-    for _ in range(2):
-        app.send_task("any", **{option: "tenant"})
-    assert ([words in message for message in caplog.messages], queue.size("celery")) == ([True], 2)
 
 
 @pytest.mark.parametrize("name", REFUSED)

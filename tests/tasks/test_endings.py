@@ -16,6 +16,8 @@ from celery import chain, chord, signals
 from celery.exceptions import ChordError, NotRegistered, TaskRevokedError, WorkerLostError
 
 from sqlqueue import Discard, Fixed, OptionError, Queue, current_job
+from sqlqueue._admin.storage.pruning import prune_keys
+from sqlqueue._queue import parts_of
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import tables_of
 from tests.support.rows import listening
@@ -241,16 +243,59 @@ class TestOnAnyDatabase:
         queue.drain()
         assert shop.ran == ["eve"]
 
-    def test_a_revocation_ends_after_thirty_days(self, shop, app, queue):
-        for days in (29, 31):
-            app.control.revoke("ünusual id")
-            Clock(queue).advance(days=days)
-            shop.note.apply_async((days,), task_id="ünusual id")
-            queue.drain()
-        assert shop.ran == [31]
+
+def sweep_keys(queue):
+    while prune_keys(parts_of(queue).database)[0]:
+        pass
 
 
-def test_a_revoked_id_does_not_start_when_it_is_sent_later_and_no_job_is_searched(shop, app, queue):
+def test_a_revocation_holds_for_the_sends_of_thirty_days(shop, app, queue):
+    for days in (30, 33):
+        app.control.revoke("ünusual id")
+        Clock(queue).advance(days=days)
+        sweep_keys(queue)
+        shop.note.apply_async((days,), task_id="ünusual id")
+        queue.drain()
+    assert shop.ran == [33]
+
+
+@pytest.mark.parametrize("is_swept", [False, True])
+def test_a_revocation_lasts_as_long_as_its_task_waits(shop, app, queue, observer, monkeypatch, is_swept):
+    """T3"""
+    monkeypatch.setattr("sqlqueue._admin.storage.revocations.JOBS_PER_PAGE", 2)
+    late = {"countdown": 80 * 86_400}
+    shop.note.apply_async(("kept",), **late)
+    shop.note.apply_async(("by its id",), **late).revoke()
+    shop.note.s("by its stamp").stamp(customer="ann").apply_async(**late)
+    shop.note.apply_async(("paused",), queue="paused").revoke()
+    app.control.revoke_by_stamped_headers({"customer": "ann"})
+    app.control.revoke(["sent later", "never sent"])
+    Clock(queue).advance(days=29)
+    shop.note.apply_async(("sent later",), task_id="sent later", **late)
+    for _ in range(3):
+        Clock(queue).advance(days=33)
+        if is_swept:
+            sweep_keys(queue)
+    with observer.connect() as connection:
+        assert connection.scalar(sa.select(sa.func.count()).select_from(tables_of(queue).keys)) == 5 - is_swept
+    queue.drain()
+    assert shop.ran == ["kept"]
+
+
+@pytest.mark.any_database
+def test_revoking_a_running_task_leaves_its_state_alone(app, queue):
+    gate = Gate()
+    result = app.task(name="long")(lambda: gate.pass_through()).delay()
+    with working(queue, None):
+        gate.await_arrivals()
+        result.revoke()
+        assert app.backend.get_state(result.id) == "PENDING"
+        gate.open()
+        eventually(result.ready)
+    assert result.state == "SUCCESS"
+
+
+def test_a_revoked_id_does_not_start_when_it_is_sent_later_and_no_backlog_is_read(shop, app, queue):
     statements = []
 
     def note(connection, cursor, statement, *rest):
@@ -263,7 +308,7 @@ def test_a_revoked_id_does_not_start_when_it_is_sent_later_and_no_job_is_searche
     finally:
         sa.event.remove(sa.Engine, "before_cursor_execute", note)
     assert statements
-    assert not any(tables_of(queue).jobs.name in statement for statement in statements)
+    assert all("BETWEEN" in statement for statement in statements if "payload" in statement)
     assert waiting.state == "REVOKED"  # long before it is due
 
     with working(queue, None):

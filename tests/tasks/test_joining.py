@@ -281,13 +281,10 @@ class TestAnAsyncSession:
                 await session.commit()
         assert sent() == ["listener"]
 
-    @pytest.mark.parametrize("is_closed", [True, False])
-    async def test_warns_if_it_ends_without_a_commit(self, send, sent, queue, async_engine, caplog, is_closed):
+    async def test_warns_if_it_is_never_closed(self, send, sent, queue, async_engine, caplog):
         session = AsyncSession(async_engine)
         with queue.joining(session):
             send("forgotten")
-        if is_closed:
-            await session.close()
         del session
         gc.collect()
         assert sent() == []

@@ -277,13 +277,13 @@ app.worker_main("worker -P solo -Q mail -X mail".split())
     host.python("-c", program).await_log("has no queue left that is in the database")
 
 
-@pytest.mark.parametrize(("settings", "warns"), [({}, True), ({"always_retry": True, "max_retries": 100}, False)])
+@pytest.mark.parametrize(("settings", "warns"), [({}, False), ({"max_retries": 3}, True), ({"always_retry": False}, True)])
 def test_a_worker_names_the_settings_by_which_a_database_backend_outlasts_an_outage(make_app, queue, tmp_path, caplog, *, settings, warns):
     attach(app := make_app(**{f"result_backend_{name}": value for name, value in settings.items()}), queue)
     app.backend_cls = f"db+sqlite:///{tmp_path}/results.db"
     with working(queue):
         eventually(queue.workers)
-    assert ("result_backend_always_retry=True and result_backend_max_retries=100" in caplog.text) is warns
+    assert ("remove the settings result_backend_always_retry and" in caplog.text) is warns
 
 
 @pytest.mark.integration

@@ -2,6 +2,7 @@
 Patches to the application's Sessions and Connections.
 """
 
+import inspect
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -18,6 +19,7 @@ __all__ = [
     "CLOSED",
     "calling_before_end",
     "choosing_shard",
+    "intercept_closing",
     "mark_closed_sessions",
     "replacing_begin",
     "replacing_commit",
@@ -85,6 +87,26 @@ def _unmark_in_async_blocks(kind: Any) -> None:
         return await enter(session)
 
     kind.__aenter__ = unmark_and_enter
+
+
+@cache
+def intercept_closing(kind: Any, hook: Callable[[Any, Callable[[], Any]], Any]) -> None:
+    """
+    Patch the methods that close a session or Connection, to call `hook` with the object and the original call.
+
+    No event precedes them, and the later ones cannot tell what the transaction held.
+    """
+
+    def intercepted(method: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(method)
+        def call(owner: object, *args: object) -> Any:
+            return hook(owner, partial(method, owner, *args))
+
+        return inspect.markcoroutinefunction(call) if inspect.iscoroutinefunction(method) else call
+
+    names = ("close", "reset", "__aexit__")
+    for name in filter(partial(hasattr, kind), names):
+        setattr(kind, name, intercepted(getattr(kind, name)))
 
 
 def calling_before_end(session: Session | sa.Connection, callback: Callable[[], None]) -> AbstractContextManager[None]:

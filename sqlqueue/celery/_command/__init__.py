@@ -38,7 +38,8 @@ def hand_over(controller: Any, library: CeleryLibrary) -> None:
         set_up_loggers()
     keeps_broker = library.queues is not None
     check_consumer_steps(library.app, keeps_broker=keeps_broker)
-    check_any_worker(library.app, has_schedules=library.has_schedules, wants_events=controller.task_events)
+    wants_events = controller.task_events
+    check_any_worker(library.app, library.queues, has_schedules=library.has_schedules, wants_events=wants_events)
     if problems := "; ".join(consumer_extensions(library.app)):
         if not keeps_broker:
             raise NotConfigured(problems)

@@ -12,6 +12,7 @@ from sqlqueue._execution.time_limits.gevent_timeouts import threads_are_greenlet
 from sqlqueue._model.logs import log
 from sqlqueue._queue import Queue
 from sqlqueue._worker.isolation.template import CAN_FORK
+from sqlqueue.celery._broker_options import order_strategy
 from sqlqueue.celery._processes import FLAGS, CommandSetup
 from sqlqueue.cli.hosted import HostedWorker, native_queues
 from sqlqueue.errors import NotConfigured
@@ -55,7 +56,9 @@ def make_worker(controller: Any, queue: Queue, setup: CommandSetup, moved: froze
     if not setup.forks:
         options["queue_factory"] = queue_factory(controller.app)
     names = _queues(controller, queue) if moved is None else _moved_queues(controller, moved)
-    hosted = HostedWorker(queue, names, node=setup.hostname, **options)
+    strategy = order_strategy(controller.app)
+    names = sorted(names) if strategy == "sorted" else names
+    hosted = HostedWorker(queue, names, node=setup.hostname, in_order=strategy != "round_robin", **options)
     if setup.pool == "solo" and (hosted.worker.shutdown_timeout is not None or hosted.worker.exit_on_stuck):
         raise NotConfigured(
             "--shutdown-timeout and --exit-on-stuck cannot end a task of the pool solo: use -c 1 instead"

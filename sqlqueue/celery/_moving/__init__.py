@@ -61,6 +61,7 @@ def _connection(app: Celery, url: str) -> kombu.Connection:
     A broker connection with the application's settings. `app.connection` may lead to the database.
     """
     conf = app.conf
+    on_sqs = {"fetch_message_attributes": ["SentTimestamp"]} if url.lower().startswith("sqs") else {}
     options = {
         "userid": conf.broker_user,
         "password": conf.broker_password,
@@ -70,7 +71,7 @@ def _connection(app: Celery, url: str) -> kombu.Connection:
         "connect_timeout": conf.broker_connection_timeout,
         "ssl": conf.broker_use_ssl,
         "transport": conf.broker_transport,
-        "transport_options": {**conf.broker_transport_options, "confirm_publish": True},
+        "transport_options": {**conf.broker_transport_options, "confirm_publish": True, **on_sqs},
     }
     try:
         connection = kombu.Connection(url, **options)

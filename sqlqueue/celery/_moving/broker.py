@@ -45,6 +45,8 @@ class Broker:
     Implements `OtherBroker` (`_tasks/moving.py`) for any Kombu transport.
     """
 
+    has_groups = False
+
     def __init__(self, library: CeleryLibrary, connection: kombu.Connection) -> None:
         self._library = library
         self._app = library.app

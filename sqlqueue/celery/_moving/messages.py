@@ -2,29 +2,38 @@
 Converts between a broker's messages and jobs.
 """
 
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import Context
+from functools import partial
 from typing import Any
 
 import kombu
 from kombu.utils import json as kombu_json
 
 from sqlqueue._model.jobs.job import BoundJob
-from sqlqueue._tasks.bridge import SEND_OPTIONS, clamped
+from sqlqueue._tasks.bridge import SEND_OPTIONS
 from sqlqueue._tasks.moving import Unmovable, WaitingTask
 from sqlqueue._tasks.text import job_name, parse, unparse
+from sqlqueue.celery._broker_options import SQS_DELAYS, first_priority_of, job_priority
 from sqlqueue.celery._library import CeleryLibrary
-from sqlqueue.celery._sending import Producer, first_priority_of
+from sqlqueue.celery._requests import expiry_of
+from sqlqueue.celery._sending import DEDUPLICATED_FOR, Producer
 from sqlqueue.errors import ArgumentError, OptionError
 
-__all__ = ["MALFORMED", "NOT_TASKS", "RUN_HERE", "Converter"]
+from .selection import declaration_of
+
+__all__ = ["FROM_SQS", "MALFORMED", "NOT_TASKS", "RUN_HERE", "Converter"]
 
 MALFORMED = (AttributeError, LookupError, TypeError, ValueError)
+FROM_SQS = "sqlqueue_from_sqs"
+"""A property of a message that SQS has had, and whose deduplication id it may remember."""
 RUN_THERE = "Let a worker that is not attached to sqlqueue run them."
 RUN_HERE = "Let a worker run them from the database."
 NOT_TASKS = ("messages that are not tasks in version 2 of Celery's protocol", RUN_THERE)
 TRAVEL_HEADERS = ("compression", "x-acquired-count", "x-death", "x-delivery-count")
+KEPT_PROPERTIES = ("correlation_id", "reply_to", "priority", "MessageGroupId", "MessageDeduplicationId")
 DEATH_HEADERS = ("x-first-death-", "x-last-death-")
 
 
@@ -42,12 +51,17 @@ class Converter:
             body = parse(message.body, message.content_type)
         except MALFORMED:
             raise Unmovable("tasks that are pickled, or in another format than JSON", RUN_THERE) from None
-        properties = {name: message.properties.get(name) for name in ("correlation_id", "reply_to", "priority")}
+        properties = {name: message.properties.get(name) for name in KEPT_PROPERTIES if name in message.properties}
+        sqs_attributes = message.delivery_info.get("sqs_message", {}).get("Attributes", {})
+        if (sent_at := sqs_attributes.get("SentTimestamp")) is not None:
+            properties[FROM_SQS] = True
+        window = DEDUPLICATED_FOR - max(time.time() - int(sent_at or 0) / 1000, 0)
         form = {"content_type": message.content_type, "encoding": message.content_encoding}
         try:
             with _refusal_as_unmovable():
                 headers = _task_headers(message.headers)
-                jobs = [self._producer.bind(body, form, headers, properties, queue, run=None) for queue in queues]
+                bind = partial(self._producer.bind, body, form, headers, properties, run=None, deduplicated_for=window)
+                jobs = [bind(declaration_of(self._app, queue)) for queue in queues]
         except MALFORMED:
             raise Unmovable(*NOT_TASKS) from None
         return [job for job in jobs if job is not None]
@@ -67,7 +81,7 @@ class Converter:
             raise Unmovable("tasks that cannot be written in Celery's JSON", RUN_HERE) from None
         headers = message["headers"]
         headers["eta"] = task.due_at and task.due_at.isoformat()
-        headers["expires"] = task.deadline and task.deadline.isoformat()
+        headers["expires"] = expiry_of(self._app, task.stored.message or {}, task.deadline)
         if task.has_started_over:
             headers["retries"] = 0
         return message | {"priority": self._priority(task, message.get("priority")), "delivery_mode": 2}
@@ -75,7 +89,7 @@ class Converter:
     def _stored_message(self, task: WaitingTask) -> dict[str, Any]:
         stored = task.stored.message or {}
         headers, properties = kombu_json.loads(unparse([stored["headers"], stored["properties"]]))
-        dropped = (*SEND_OPTIONS, "expiration")  # that counts from the first send, and workers go by the header
+        dropped = (*SEND_OPTIONS, *SQS_DELAYS, "expiration")  # these count from the send, and workers go by the headers
         return {
             **{name: value for name, value in properties.items() if name not in dropped},
             "body": unparse([task.stored.args, task.stored.kwargs, stored["embed"]]).encode(),
@@ -94,7 +108,10 @@ class Converter:
         """
         The priority for the broker: the one that was sent, unless a route or an operator has changed the job's.
         """
-        if clamped(sent or 0) == abs(task.priority):
+        if (
+            job_priority(self._app, declaration_of(self._app, task.queue), sent or 0, self._first_priority)
+            == task.priority
+        ):
             return sent
         return max(-task.priority if self._first_priority == "lowest" else task.priority, 0)
 

@@ -1,30 +1,39 @@
 """
-Moves tasks from Amazon SQS. Queues are looked up directly, because Kombu would create them.
+Moves tasks from and to Amazon SQS. Queues are looked up directly, because Kombu would create them.
 """
 
-from collections.abc import Callable, Sequence
+from typing import Any
+from uuid import uuid4
 
 import kombu
 
+from sqlqueue._tasks.groups import is_fifo
+from sqlqueue._tasks.moving import WaitingTask
+from sqlqueue.celery._library import CeleryLibrary
+
 from .broker import Broker
-from .selection import TakeOver
+from .messages import FROM_SQS
 
 __all__ = ["SQS"]
 
-LOST_ORDER = (
-    "The message groups of {queue} are not kept, so its moved tasks may run at once and in any order. "
-    "To keep the order, let the old workers empty the queue before the new ones start, or give its tasks one key "
-    'before the move, as in queue.route(name, ordered_by="key"). Send new tasks with ordered_by=.'
-)
-LOST_FAIRNESS = "The message groups of {queue} are not kept. For fairness among new tasks, send them with fair_by=."
-
 
 class SQS(Broker):
-    def _take_over(self, move: TakeOver) -> None:
-        for queue in move.queues:
-            if queue.endswith(".fifo") and self._url(queue) is not None:
-                move.report.add_note(LOST_ORDER.format(queue=queue))
-        super()._take_over(move)
+    has_groups = True
+
+    def __init__(self, library: CeleryLibrary, connection: kombu.Connection) -> None:
+        super().__init__(library, connection)
+        self._published: set[tuple[str, str]] = set()
+
+    def _publish(self, task: WaitingTask, message: dict[str, Any]) -> None:
+        is_known = message.pop(FROM_SQS, False)
+        if is_fifo(task.queue):
+            # SQS drops a message in silence if it has seen its id within five minutes. This task is no duplicate.
+            repeatable = message.get("MessageDeduplicationId") or task.id
+            if is_known or (task.queue, repeatable) in self._published:
+                repeatable = str(uuid4())
+            self._published.add((task.queue, repeatable))
+            message = {"MessageGroupId": task.group or "default", **message, "MessageDeduplicationId": repeatable}
+        super()._publish(task, message)
 
     def _url(self, queue: str) -> str | None:
         """
@@ -53,16 +62,3 @@ class SQS(Broker):
         client = self._channel.sqs(queue=self._channel.canonical_queue_name(queue))
         url = message.delivery_info["sqs_queue"]
         client.change_message_visibility(QueueUrl=url, ReceiptHandle=message.delivery_tag, VisibilityTimeout=0)
-
-    def _move(
-        self,
-        move: TakeOver,
-        message: kombu.Message,
-        queues: Sequence[str],
-        *,
-        claim: Callable[[], object] = lambda: True,
-        remove: Callable[[], object],
-    ) -> bool:
-        if message.properties.get("MessageGroupId") and not queues[0].endswith(".fifo"):
-            move.report.add_note(LOST_FAIRNESS.format(queue=queues[0]))
-        return super()._move(move, message, queues, claim=claim, remove=remove)

@@ -79,6 +79,8 @@ class RabbitMQ:
     Implements `OtherBroker` for RabbitMQ.
     """
 
+    has_groups = False
+
     def __init__(self, application: Application, broker: Any) -> None:
         self._application = application
         self._exists: dict[str, bool] = {}

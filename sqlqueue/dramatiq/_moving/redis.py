@@ -90,6 +90,8 @@ class Redis:
     Implements `OtherBroker` for Redis.
     """
 
+    has_groups = False
+
     def __init__(self, application: Application, broker: Any) -> None:
         self._application = application
         self._broker = broker
