@@ -37,7 +37,9 @@ ABANDONED = FRESH._replace(attempts=1, lease_end=NOW, holder="dead:1", token="ol
 
 
 def judged(row: ClaimedRow, priority: Any = 0, **options: Any) -> Delivery | Failure | None:
-    return judge(row, Lane("default", priority), LEASE, now=NOW, **options)
+    verdicts = judge([row], Lane("default", priority), LEASE, now=NOW, **options)
+    found = [job.delivery for job in verdicts.candidates] + [failure for _, failure in verdicts.failures]
+    return found[0] if found else None
 
 
 def test_a_waiting_job_runs() -> None:
