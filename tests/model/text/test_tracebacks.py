@@ -79,3 +79,36 @@ def test_equal_code_keeps_its_file_and_few_stacks_are_remembered():
     for number in range(3 * tracebacks.MAX_STACKS):
         assert f"<file {number}>" in Failure.from_exception(caught(eval, compile("1 / 0", f"<file {number}>", "eval"))).traceback
     assert len(tracebacks._stacks) <= tracebacks.MAX_STACKS
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise ValueError
+
+
+def noted():
+    error = KeyError("a")
+    error.add_note("a note")
+    return error
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        KeyError("a"),
+        OSError(2, "gone"),
+        ValueError(),
+        ValueError("two\nlines\n"),
+        Unprintable(),
+        noted(),
+        SystemExit(3),
+        NameError("x", name="pytes"),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+def test_the_last_line_of_a_lone_error_is_pythons(error):
+    """F1"""
+    try:
+        raise error
+    except BaseException:
+        assert tracebacks.format_error(error, error.__traceback__) == "".join(traceback.format_exception(error))
