@@ -57,6 +57,8 @@ class _UniqueSend(SizedJob):
     def push(self, session: AnySession, /) -> Pushed:
         pusher = cast(Pusher, self.pusher)
         pushed = pusher.push(session, self)
+        if not (pushed.created or self.frees_key) and pusher.delete_if_revoked(session, pushed.id, self.options.shard):
+            pushed = pusher.push(session, self)
         if pushed.created and self.frees_key:
             pusher.free_key(session, pushed.id, self.options.shard)
         # An owner of the key with the same task id will store the result.

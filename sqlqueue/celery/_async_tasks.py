@@ -14,6 +14,7 @@ from typing import Any
 from celery._state import _task_stack
 from celery.app import trace
 from celery.app.autoretry import add_autoretry_behaviour
+from celery.app.task import Context as TaskContext
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils import threads
 
@@ -24,6 +25,7 @@ from sqlqueue.errors import NotConfigured
 
 __all__ = ["await_calls", "has_own_call", "watch_tracers"]
 
+HOOKS = ("after_return", "before_start", "on_failure", "on_retry", "on_success")
 HAS_OWN_CALL = "_sqlqueue_has_own_call"
 """An attribute of an async task's class: whether the application had given it a `__call__`."""
 
@@ -61,8 +63,11 @@ def has_own_call(task: Task) -> bool:
 
 def await_calls(task: Task) -> None:
     """
-    If a task is async, await it whenever Celery's tracer calls it. A direct call still returns the coroutine.
+    Await an async task or hook whenever Celery calls it. The application's own call still returns the coroutine.
     """
+    for name in HOOKS:
+        if inspect.iscoroutinefunction(hook := getattr(task, name)):
+            setattr(task, name, partial(_call_hook, task, hook))
     kind = task.__class__
     call = kind.__call__
     if HAS_OWN_CALL in vars(kind) or not (_is_async(task.run) or _is_async(call)):
@@ -74,7 +79,7 @@ def await_calls(task: Task) -> None:
 
     def call_and_await(self: Task, /, *args: Any, **kwargs: Any) -> Any:
         request = self.request
-        if request.called_directly or request is _request.get():
+        if request is _request.get() or (request.called_directly and not _is_called_by_celery(args)):
             return call(self, *args, **kwargs)
         noted: list[Context] = []
         with _variables.set(noted):
@@ -85,6 +90,18 @@ def await_calls(task: Task) -> None:
         return _dumped(self, _with_autoretry(self, wait))
 
     kind.__call__ = call_and_await
+
+
+def _call_hook(task: Task, hook: Callable[..., Coroutine[Any, Any, Any]], /, *args: Any, **kwargs: Any) -> Any:
+    return _wait_for(task, task.request, hook(*args, **kwargs))
+
+
+def _is_called_by_celery(args: tuple[Any, ...]) -> bool:
+    """
+    Whether a call without a request is that of an errback, which gets the failed one, or of `map` or `chunks`.
+    """
+    is_errback = bool(args) and isinstance(args[0], TaskContext) and _request.get() is None
+    return is_errback or getattr(_task_stack.top, "name", None) in ("celery.map", "celery.starmap")
 
 
 def _is_async(function: Callable[..., Any]) -> bool:

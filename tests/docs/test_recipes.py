@@ -303,13 +303,14 @@ def task(ending): ...
 """
 ENDINGS = ("commit", "rollback", "nothing", "abort", "error")
 FASTAPI_REQUESTS = f"""
-from fastapi import Depends, HTTPException
+from fastapi import BackgroundTasks, HTTPException
 from fastapi.testclient import TestClient
-from dependencies import joined_session
+from dependencies import joined
 from shop_api import app, queue
 {A_TASK}
 @app.post("/{{ending}}")
-async def send(ending: str, session=Depends(joined_session)):
+async def send(ending: str, later: BackgroundTasks, session=joined):
+    later.add_task(lambda: 1 / 0)
     task.apply_async((ending,), countdown=3600)
     if ending in ("commit", "rollback"):
         await getattr(session, ending)()

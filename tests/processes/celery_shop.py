@@ -193,6 +193,11 @@ async def nap(self, seconds, is_stubborn=False):
                 return "tidied"
 
 
+@app.task(name="nested")
+async def nested():
+    return nap.apply((0,), retries=1).get(disable_sync_subtasks=False)[1]
+
+
 @app.task(name="freeze", acks_late=True)
 def freeze():
     if not Path("go").exists():

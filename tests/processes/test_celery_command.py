@@ -150,6 +150,7 @@ def test_an_async_task_has_its_request_retries_time_limits_and_the_lifespan(shop
     shop.start(f"-c 2 -P {pool}")
     result = shop.send("nap", [0])
     assert outcome(result) == [result.id, True]
+    assert shop.call("nested") is (RuntimeError if pool == "gevent" else False)  # on a second loop
     limits = {"soft_time_limit": 0.2, "time_limit": 1}
     results = [shop.send("nap", [60, is_stubborn], **limits) for is_stubborn in (False, True)]
     assert [*map(outcome, results)] == ["tidied", TimeLimitExceeded]

@@ -251,3 +251,32 @@ def test_a_task_whose_coroutine_nobody_can_foresee_is_not_done(app, queue, kind)
     queue.drain()
     [job] = queue.failed.list()
     assert "functools.wraps" in job.error_message
+
+
+def test_map_and_chunks_run_it(app, queue):
+    @app.task(name="double")
+    async def double(number):
+        return 2 * number
+
+    mapped, chunked = double.map([1, 2]).delay(), double.chunks([(3,), (4,), (5,)], 2).delay()
+    queue.drain().assert_all_done()
+    assert (mapped.get(timeout=1), [part.result for part in chunked.results]) == ([2, 4], [[6, 8], [10]])
+
+
+def test_errbacks_and_hooks_may_be_async_also_those_of_a_plain_task(app, queue):
+    calls = []
+
+    class Hooked(Task):
+        async def before_start(self, *arguments):
+            calls.append(self.request.id)
+
+        async def on_failure(self, error, *arguments):
+            calls.append(type(error))
+
+    @app.task(name="errback")
+    async def errback(request, error, traceback):
+        calls.append(request.id)
+
+    result = app.task(name="fails", base=Hooked)(lambda: 1 / 0).apply_async(link_error=errback.s())
+    queue.drain()
+    assert calls == [result.id, result.id, ZeroDivisionError]

@@ -282,6 +282,14 @@ def test_a_revocation_lasts_as_long_as_its_task_waits(shop, app, queue, observer
     assert shop.ran == ["kept"]
 
 
+def test_a_revoked_task_gives_its_unique_key_to_the_next_send(shop, queue):
+    results = [shop.note.apply_async(("first",), unique="reminder", countdown=3600)]
+    results[0].revoke()
+    results += [shop.note.apply_async((value,), unique="reminder") for value in ("second", "third")]
+    queue.drain()
+    assert (shop.ran, [result.state for result in results], queue.find()) == (["second"], ["REVOKED", "SUCCESS", "REVOKED"], [])
+
+
 @pytest.mark.any_database
 def test_revoking_a_running_task_leaves_its_state_alone(app, queue):
     gate = Gate()

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Future
 from contextlib import suppress
+from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
@@ -49,7 +50,7 @@ class LoopCall[T]:
         try:
             awaiting_leases[run.held.lease] = self._interrupt
             if run.host.lifespan is not None and can_await():
-                await_(in_task(self._await(run.host.lifespan, GREENLET_CALLS)))
+                await_(in_task(self._await(run.host.lifespan, GREENLET_CALLS), copy_context()))
             else:
                 self._serve(loop)
         except BaseException as error:
@@ -106,9 +107,9 @@ class LoopCall[T]:
             self._task = None
 
 
-async def in_task(work: Coroutine[Any, Any, None]) -> None:
+async def in_task(work: Coroutine[Any, Any, None], variables: Context | None = None) -> None:
     """
     Run a job in its own asyncio task, so that its context variables and cancellations do not reach the caller.
     """
     async with asyncio.TaskGroup() as group:
-        group.create_task(work)
+        group.create_task(work, context=variables)

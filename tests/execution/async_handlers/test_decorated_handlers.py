@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import JobContext, Queue, Retry, Worker
+from sqlqueue import JobContext, Queue, Retry, Worker, current_job
 from tests.support.workers import eventually, work_off_in_threads, working
 
 pytestmark = pytest.mark.databases("sqlite")
@@ -58,7 +58,7 @@ async def test_it_has_the_lifespan_steps_checkpoints_and_a_result(engine, queue,
         @own.job(name="decorated", keep=60)
         @passing_on
         async def decorated(context: JobContext, number: int) -> int:
-            assert [asyncio.get_running_loop()] == loops
+            assert ([asyncio.get_running_loop()], current_job()) == (loops, context)
             await context.step_async("once", lambda: calls.append(number))
             if context.cursor is None:
                 await context.checkpoint_async(number)
