@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
-from typing import Any
+from typing import Any, NamedTuple
 
 from sqlqueue._model.key_kinds import ARGUMENTS
 from sqlqueue.errors import ArgumentError
@@ -17,61 +17,111 @@ from sqlqueue.errors import ArgumentError
 from .class_codecs import exact_seconds
 from .json_codecs import JSON, JSON_TYPES
 from .serialization import RESERVED, Serializer, encode_untyped, read_value, to_json, with_types, write_value
-from .unset_fields import with_unset
+from .unset_fields import may_lack_fields, with_unset
 from .untyped import UNTYPED_CODEC, split
 
-__all__ = ["arguments_key", "literal_arguments_key", "payload_in_full"]
+__all__ = ["arguments_keys"]
 
 MAX_PLAIN_DIGITS = 100  # longer decimals are written with an exponent
+_text = json.JSONEncoder(sort_keys=True, check_circular=False).encode
+
+type SerializerOf = Callable[[str], Serializer | None]
 
 
-def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None], defaults: Mapping[str, Any]) -> str:
+class Argument(NamedTuple):
     """
-    The key of `unique=True`: a digest that is the same for equal arguments.
+    An argument of a payload, which is decoded once for all its keys.
+    """
+
+    written: Any
+    """What its type table restores."""
+    value: Any
+    """What its annotation restores. `written` itself if there is none, or it does not fit."""
+    serializer: Serializer | None
+    is_typed: bool
+
+
+def arguments_keys(payload: str, serializer_of: SerializerOf, defaults: Mapping[str, Any]) -> list[str]:
+    """
+    The key of `unique=True`, a digest that is the same for equal arguments, and then those of earlier releases.
+    """
+    stored = json.loads(payload)
+    arguments = _read(stored, serializer_of)
+    keys = _keys(stored, arguments, defaults)
+    in_full = {name: _in_full(argument) for name, argument in arguments.items()}
+    if all(in_full[name] is argument.written for name, argument in arguments.items()):
+        return keys
+    # Unset fields count. Up to release 0.6, those that a push by name or a schedule lacked did not.
+    full = json.loads(to_json(encode_untyped(in_full) if RESERVED in stored else in_full))
+    return _keys(full, _read(full, serializer_of), defaults) + keys
+
+
+def _read(stored: dict[str, Any], serializer_of: SerializerOf) -> dict[str, Argument]:
+    typed = stored[RESERVED]["types"] if RESERVED in stored else ()
+    arguments = {}
+    for name, written in (with_types(stored, "unique") if typed else stored).items():
+        serializer = serializer_of(name)
+        value = written
+        if serializer is not None and serializer.restores:
+            with suppress(Exception):  # it was pushed by name
+                value = serializer.decode(written)
+        arguments[name] = Argument(written, value, serializer, name in typed)
+    return arguments
+
+
+def _keys(stored: JSON, arguments: Mapping[str, Argument], defaults: Mapping[str, Any]) -> list[str]:
+    """
+    The key, and that of release 0.2 if it may differ: a digest of the literal JSON.
 
     Arguments with their default value are left out, so a job keeps its key when its function gains a parameter.
     """
-    arguments = _spellings(payload, serializer_of)
-    for name in arguments.keys() & defaults.keys():
-        with suppress(Exception):  # a default need not fit its annotation
-            if serializer := serializer_of(name):
-                # In stored keys, `[]` does not count as the default `()`.
-                encoded = serializer.in_full().encode(defaults[name], converts_containers=False)
-                default = _spellings(to_json({name: encoded}), serializer_of)[name]
-                if _text(default) == _text(arguments[name]):
-                    del arguments[name]
+    literal = _text(stored)
+    has_whole_floats = ".0" in literal or "e+" in literal
+    plain: dict[str, JSON] = {}
+    typed: dict[str, JSON] = {}
+    for name, argument in arguments.items():
+        spelling = _spelling(argument, has_whole_floats=has_whole_floats)
+        if name not in defaults or not _is_default(name, argument, spelling, defaults[name]):
+            (typed if argument.is_typed else plain)[name] = spelling
+    if all(name in plain and plain[name] is argument.written for name, argument in arguments.items()):
+        return [_digest(literal)]
     # Arguments with a type table are nested separately, so that their key cannot collide with that of plain JSON.
-    plain = {name: spelling for name, (is_typed, spelling) in arguments.items() if not is_typed}
-    typed = {name: spelling for name, (is_typed, spelling) in arguments.items() if is_typed}
-    return _digest(plain | {RESERVED: typed} if typed else plain)
+    return [_digest(_text(plain | {RESERVED: typed} if typed else plain)), _digest(literal)]
 
 
-def payload_in_full(payload: str, serializer_of: Callable[[str], Serializer | None]) -> str:
-    """
-    The payload with the unset fields of its pydantic models added, as they count for `unique=True`.
-    """
-    arguments = with_types(json.loads(payload), "unique")
-    for name, short in arguments.items():
-        serializer = serializer_of(name)
-        if serializer is not None and serializer.omits_unset:
-            with suppress(ArgumentError):  # it was pushed by name, or a default does not fit its annotation
-                restored = serializer.decode(short)
-                full = read_value(write_value(serializer.in_full().encode(restored)), name)
-                arguments[name] = with_unset(short, restored, full)
-    return to_json(encode_untyped(arguments))
+def _is_default(name: str, argument: Argument, spelling: JSON, default: Any) -> bool:
+    with suppress(Exception):  # a default need not fit its annotation
+        if serializer := argument.serializer:
+            # In stored keys, `[]` does not count as the default `()`.
+            encoded = serializer.in_full().encode(default, converts_containers=False)
+            other = _read(json.loads(to_json({name: encoded})), lambda name: serializer)[name]
+            return other.is_typed == argument.is_typed and _text(_spelling(other)) == _text(spelling)
+    return False
 
 
-def _spellings(payload: str, serializer_of: Callable[[str], Serializer | None]) -> dict[str, tuple[bool, JSON]]:
+def _in_full(argument: Argument) -> Any:
     """
-    For each argument, whether it has a type table, and the JSON that all equal values share.
+    What is written, with the unset fields of its pydantic models added.
     """
-    stored = json.loads(payload)
-    typed = stored[RESERVED]["types"] if RESERVED in stored else ()
-    spellings = {}
-    for name, written in (with_types(stored, "unique") if typed else stored).items():
-        canonical = _canonical(written, serializer_of(name))
-        spellings[name] = (True, _tagged(canonical)) if name in typed else (False, canonical)
-    return spellings
+    short, restored, serializer, _ = argument
+    if serializer and serializer.omits_unset and restored is not short and may_lack_fields(short, restored):
+        with suppress(ArgumentError):  # a default does not fit its annotation
+            full = read_value(write_value(serializer.in_full().encode(restored)), "unique")
+            return with_unset(short, restored, full)
+    return short
+
+
+def _spelling(argument: Argument, *, has_whole_floats: bool = True) -> JSON:
+    """
+    The JSON that all equal values share.
+    """
+    written = argument.written
+    if argument.value is not written:
+        with suppress(Exception):  # a model writes itself in its own way
+            written = _unified(written, argument.value, in_model=False)
+    if has_whole_floats:
+        written = _with_whole_numbers(written)
+    return _tagged(written) if argument.is_typed else written
 
 
 def _tagged(value: Any) -> JSON:
@@ -92,26 +142,8 @@ def _tagged(value: Any) -> JSON:
     return [name, written]
 
 
-def literal_arguments_key(payload: str) -> str:
-    """
-    The key of `unique=True` as release 0.2 stored it: a digest of the literal JSON.
-    """
-    return _digest(json.loads(payload))
-
-
-def _digest(arguments: JSON) -> str:
-    return ARGUMENTS + hashlib.sha256(_text(arguments).encode()).hexdigest()
-
-
-def _text(value: object) -> str:
-    return json.dumps(value, sort_keys=True)
-
-
-def _canonical(written: JSON, serializer: Serializer | None) -> JSON:
-    if serializer is not None and serializer.restores:
-        with suppress(Exception):  # it was pushed by name, or a model writes itself in its own way
-            written = _unified(written, serializer.decode(written), in_model=False)
-    return _with_whole_numbers(written)
+def _digest(text: str) -> str:
+    return ARGUMENTS + hashlib.sha256(text.encode()).hexdigest()
 
 
 def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
@@ -125,6 +157,8 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
         in_model = True
     elif dataclasses.is_dataclass(value):
         value = {name: getattr(value, name) for name in written}
+    if _is_equal(written, value):  # then it holds nothing but JSON's own types
+        return written
     if isinstance(written, dict) and isinstance(value, Mapping):
         values = [value[name] for name in written] if written.keys() <= value.keys() else value.values()
         pairs = zip(written, values, strict=True)
@@ -140,6 +174,13 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
     elif isinstance(value, timedelta) and not in_model:
         written = exact_seconds(value)
     return written
+
+
+def _is_equal(written: JSON, value: Any) -> bool:
+    try:
+        return (written == value) is True
+    except Exception:  # an array has no truth value
+        return False
 
 
 def _shortest(value: Decimal) -> str:

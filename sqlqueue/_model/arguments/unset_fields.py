@@ -8,8 +8,9 @@ from contextlib import suppress
 from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 from .annotations import unwrap
+from .json_codecs import SCALAR_TYPES
 
-__all__ = ["is_omissible", "with_unset", "without_unset"]
+__all__ = ["is_omissible", "may_lack_fields", "with_unset", "without_unset"]
 
 type Path = tuple[Any, ...]
 """The keys and indexes that lead to a part of the JSON."""
@@ -17,7 +18,7 @@ type Path = tuple[Any, ...]
 
 class UnsetField(NamedTuple):
     model: type
-    name: str
+    name: str | None
     value: Any
 
 
@@ -45,7 +46,7 @@ def without_unset(value: Any, written: Any, restore: Callable[[Any], Any]) -> An
         return shortest
 
     # A union, a discriminator or a validator needs some of them. They are tried by class, as a list may be long.
-    groups: dict[tuple[type, str], dict[Path, UnsetField]] = {}
+    groups: dict[tuple[type, str | None], dict[Path, UnsetField]] = {}
     for path, field in unset.items():
         groups.setdefault((field.model, field.name), {})[path] = field
     needless: dict[Path, UnsetField] = {}
@@ -79,11 +80,18 @@ def with_unset(short: Any, restored: Any, full: Any) -> Any:
     return complete(short, full, ()) if unset else short
 
 
+def may_lack_fields(short: Any, restored: Any) -> bool:
+    """
+    Whether `with_unset` may have anything to add. This needs no JSON with all fields.
+    """
+    return bool(_find_unset(restored, short, with_absent=True))
+
+
 def is_omissible(model: Any, name: str) -> bool:
     """
     Whether a pydantic field is unset, still has its static default, and is no one-value `Literal`, a union's tag.
     """
-    field = getattr(type(model), "model_fields", {}).get(name)
+    field = getattr(type(model), "__pydantic_fields__", {}).get(name)
     if field is None or name in model.model_fields_set or name not in vars(model):
         return False
     # The worker may already have the model in a union, although this process has not.
@@ -100,17 +108,20 @@ def _is_identical(value: Any, other: Any) -> bool:
     return False
 
 
-def _find_unset(value: Any, written: Any, path: Path = ()) -> dict[Path, UnsetField]:
-    if not isinstance(written, dict | list):
+def _find_unset(value: Any, written: Any, path: Path = (), *, with_absent: bool = False) -> dict[Path, UnsetField]:
+    if not isinstance(written, (dict, list)):
         return {}
     if getattr(type(value), "__pydantic_root_model__", False):
-        return _find_unset(value.root, written, path)
+        return _find_unset(value.root, written, path, with_absent=with_absent)
     found = {}
     for key, name, part in _parts(value, written):
-        if name is not None and is_omissible(value, name):
+        is_absent = isinstance(written, dict) and key not in written
+        if is_absent and not with_absent:
+            continue
+        if is_absent or (name is not None and is_omissible(value, name)):
             found[*path, key] = UnsetField(type(value), name, part)
         else:
-            found |= _find_unset(part, written[key], (*path, key))
+            found |= _find_unset(part, written[key], (*path, key), with_absent=with_absent)
     return found
 
 
@@ -119,22 +130,27 @@ def _parts(value: Any, written: dict[Any, Any] | list[Any]) -> Iterable[tuple[An
     For each part of a value: its key or index in the JSON, its name if it is the field of a model, and the part.
 
     A custom serializer may cause mismatches. Sets are skipped, because their order changes when they are restored.
+    So is a field that is set and scalar, as most are.
     """
     kind = type(value)
     if isinstance(written, list):
         items = value if isinstance(value, Sequence) else ()
         return [(index, None, item) for index, item in zip(range(len(written)), items, strict=False)]
     parts: list[tuple[Any, str | None, Any]] = []
-    if hasattr(kind, "model_fields"):
-        for name, field in kind.model_fields.items():
-            parts.append((name if name in written else field.serialization_alias, name, vars(value).get(name)))
-        parts += [(key, None, item) for key, item in (value.model_extra or {}).items()]
+    if hasattr(kind, "__pydantic_fields_set__"):  # the public properties take several times as long
+        values = vars(value)
+        given = value.__pydantic_fields_set__
+        for name, field in kind.__pydantic_fields__.items():
+            if name not in given or type(values.get(name)) not in SCALAR_TYPES:
+                parts.append((name if name in written else field.serialization_alias, name, values.get(name)))
+        if extra := value.__pydantic_extra__:
+            parts += [(key, None, item) for key, item in extra.items()]
     elif dataclasses.is_dataclass(kind):
         parts = [(field.name, None, getattr(value, field.name, None)) for field in dataclasses.fields(kind)]
     elif isinstance(value, Mapping):
         keys = value if written.keys() <= value.keys() else written  # other keys than strings were converted
         parts = [(key, None, item) for key, item in zip(keys, value.values(), strict=False)]
-    return [part for part in parts if part[0] in written]
+    return parts
 
 
 def _without(written: Any, omitted: Mapping[Path, UnsetField], path: Path = ()) -> Any:

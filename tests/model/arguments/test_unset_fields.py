@@ -314,3 +314,23 @@ def test_a_search_by_a_model_finds_it_with_and_without_its_unset_fields(queue, t
     ids = {take.enqueue_now(change).id for change in (ANNA, Change(**FULL))}
     queue.drain()
     assert {job.id for job in queue.finished.list(arguments={"value": ANNA})} == ids
+
+
+def test_a_model_without_unset_fields_is_restored_once_for_all_its_keys(queue):
+    restored = []
+
+    class Counted(Change, frozen=True):
+        @model_validator(mode="after")
+        def count(self):
+            restored.append(self)
+            return self
+
+    @queue.job(name="update", unique=True)
+    def update(change: Counted):
+        pass
+
+    job = update.bind(Counted(**FULL))
+    restored.clear()
+    with queue.begin() as session:
+        queue.push_many(session, [job])
+    assert len(restored) == 1

@@ -283,3 +283,9 @@ def test_a_job_takes_the_arguments_of_another_if_it_has_their_names(source: Any,
     else:
         with pytest.raises(RegistrationError, match=f"'{name}'"):
             ours.check_takes_arguments_of(theirs)
+
+
+@pytest.mark.parametrize("number", [3, 10**22])
+def test_a_whole_float_has_the_unique_key_of_its_integer(queue, number):
+    job = queue.job(name="count", unique=True)(lambda values: None)
+    assert [job.enqueue_now([value]).created for value in (number, float(number))] == [True, False]
