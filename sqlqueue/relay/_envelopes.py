@@ -29,6 +29,7 @@ from sqlqueue._model.arguments.json_codecs import (
     list_codec,
 )
 from sqlqueue._model.arguments.serialization import to_json
+from sqlqueue._model.arguments.sizes import SizeGuard
 from sqlqueue._model.deliveries.delivery import Delivery
 from sqlqueue._model.jobs.chunked import ITEM
 from sqlqueue._model.jobs.messages import NO_ID
@@ -89,7 +90,7 @@ class Envelope:
         return Message(self.id, self.topic, body, self.key, delivery.headers, content_type, pushed_at, self.tombstone)
 
 
-def payload_of(topic: object, body: object, key: object) -> str:
+def payload_of(topic: object, body: object, key: object, guard: SizeGuard) -> str:
     """
     Serialize a message as the payload of its job.
 
@@ -105,6 +106,7 @@ def payload_of(topic: object, body: object, key: object) -> str:
         return to_json({ITEM: item | {"body": "", "base64": True, "tombstone": True}})
     if isinstance(body, bytes | bytearray | memoryview):
         return to_json({ITEM: item | {"body": base64.b64encode(bytes(body)).decode(), "base64": True}})
+    guard.check(body, "body")
     try:
         return to_json({ITEM: item | {"body": _encode(body, MAX_LEVELS - 1)}})
     except Misfit as misfit:

@@ -61,7 +61,7 @@ class Relay(ChunkedJob):
 
         It takes the arguments of `push`, and gets a new id at each push.
         """
-        payload = payload_of(topic, body, key)
+        payload = payload_of(topic, body, key, self._pusher.size_guard())
         options = self._push_options()
         if body is TOMBSTONE and not self._sender.supports_tombstones:
             raise ArgumentError(f"body: the destination of {self.name} does not support tombstones")

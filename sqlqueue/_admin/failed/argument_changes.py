@@ -20,6 +20,7 @@ from sqlqueue._model.arguments.serialization import (
     shown_name,
     to_json,
 )
+from sqlqueue._model.arguments.sizes import SizeGuard
 from sqlqueue._model.arguments.task_payloads import read_task, split_library_json, task_entry, write_task
 from sqlqueue._model.arguments.untyped import split
 from sqlqueue._model.jobs.job import Job
@@ -46,6 +47,9 @@ def changed_payload(
     """
     job = registry.find(name)
     job.signature.resolve()
+    guard = SizeGuard(max_payload, "max_payload")
+    for argument, value in values.items():
+        guard.check(value, shown_name(argument))
     as_stored = from_json(stored)
     payload = dict(registry.keyring.decrypt(as_stored))
     change = _change_message if task_entry(payload) else _change_arguments

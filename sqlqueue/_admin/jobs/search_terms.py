@@ -17,6 +17,7 @@ from sqlqueue._database.expressions import contains_utf8
 from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import MESSAGE, Serializer, from_json
+from sqlqueue._model.arguments.sizes import SizeGuard
 from sqlqueue._model.arguments.untyped import split
 from sqlqueue._model.jobs.options import JOB_NAME
 from sqlqueue._model.jobs.stored_keys import stored_order
@@ -28,6 +29,7 @@ __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "pars
 
 MAX_LENGTH = 500
 MAX_TERMS = 10
+MAX_REPEATED = 1024 * 1024
 MAX_PATTERN = 1000  # SQLite refuses long LIKE patterns
 TOKEN = re.compile(r"""(?:([\w.-]+)\s*=(?!=)\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))""")
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
@@ -216,7 +218,7 @@ def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     for annotation, omits_unset in ((object, False), (type(value), False), (type(value), True)):
         try:
             serializer = Serializer(f"arguments: {name}", annotation, omits_unset=omits_unset)
-            found.append(split(serializer.encode(value))[0])
+            found.append(split(serializer.encode(value, SizeGuard(MAX_REPEATED)))[0])
         except ArgumentError as error:
             refusal = refusal if annotation is object else error
         except UnsupportedAnnotation:

@@ -4,7 +4,6 @@ Converts other containers to lists and dicts where the annotation allows it, suc
 
 import copy
 import dataclasses
-from collections import UserString
 from collections.abc import Callable, Sequence, Set, ValuesView
 from functools import partial
 from typing import Any, get_args, get_origin, get_type_hints
@@ -13,12 +12,12 @@ from .annotation_fit import members_of
 from .annotations import is_event_class, is_row, is_typed_dict
 from .codec_choice import LISTS, MAPPINGS
 from .json_codecs import MAX_LEVELS, TOO_DEEP, Misfit, as_dict
+from .sizes import TEXTS
 from .unset_fields import is_omissible
 
 __all__ = ["with_plain_containers"]
 
 DICTS = (dict, frozendict)
-TEXTS = (str, bytes, bytearray, memoryview, UserString)
 
 type Convert = Callable[[Any, Any], Any]
 """Takes a part of a value, and the annotation of that part."""
