@@ -5,6 +5,7 @@ Reports: how many jobs there are of which kind, and emptying queues.
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 from datetime import timedelta
 from itertools import count
 from typing import Any
@@ -61,14 +62,34 @@ def test_no_figure_is_counted_beyond_the_limit(queue: Queue, observer: Engine) -
 
 
 def test_limited_counts_read_no_more_of_a_long_backlog(queue: Queue, observer: Engine) -> None:
+    put(observer, queue, 1100)
     with statements_of(own_database(queue).engine) as few:
-        put(observer, queue, 5)
         queue.stats(limit=10)
     put(observer, queue, 5000, due_in=600)
     with statements_of(own_database(queue).engine) as many:
         queue.stats(limit=10)
     assert len(few) == len(many)
     assert all("LIMIT" in statement.upper() for statement, _ in many)
+
+
+@pytest.mark.every_database
+def test_limited_counts_are_right_for_queues_that_span_pages(queue: Queue, observer: Engine) -> None:
+    for name, size in {"a": 300, "B": 240, "c": 200, "d": 700, "e": 1, "f": 333, "g": 2}.items():
+        put(observer, queue, size, queue=name, due_in=-30, priority=1)
+        put(observer, queue, size, queue=name, due_in=600, attempts=1)
+        put(observer, queue, size, queue=name, lease_in=600, priority=-1)
+    exact = sorted(queue.stats(), key=lambda row: row.queue)
+    capped = [replace(row, total=min(row.total, 1000), delayed=min(row.delayed, 1000)) for row in exact]
+    assert queue.stats(limit=1000) == capped
+
+
+@pytest.mark.databases("sqlite")
+def test_limited_counts_end_at_a_long_queue_whose_name_is_not_utf8(queue: Queue, observer: Engine) -> None:
+    put(observer, queue, 1100, queue="damaged")
+    put(observer, queue, queue="sound")
+    with observer.begin() as connection:
+        connection.exec_driver_sql("UPDATE sqlqueue_jobs SET queue = CAST(x'ff' AS TEXT) WHERE queue = 'damaged'")
+    assert queue.stats(limit=5)[0].queue == "sound"
 
 
 def test_what_is_pending_is_what_a_claim_gets(queue: Queue, observer: Engine) -> None:

@@ -11,14 +11,26 @@ import sqlalchemy as sa
 
 from sqlqueue._consumer.lanes import Lane, find_lanes, in_lane
 from sqlqueue._database import by_primary_key, by_ready_index, now
-from sqlqueue._database.schema import FAR, Tables
+from sqlqueue._database.schema import FAR, Instant, Query, Tables
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, lease_end, waits_for
 from sqlqueue._model.runs.held_job import Progress
 
 from .records import JobRecord
 from .states import backs_off, due_since, in_state
 
-__all__ = ["JobInfo", "QueueStats", "by_state", "info_of", "limited_stats", "oldest_unfinished", "queue_stats"]
+__all__ = [
+    "JobInfo",
+    "QueueStats",
+    "by_state",
+    "count_short_queues",
+    "info_of",
+    "limited_stats",
+    "oldest_unfinished",
+    "queue_stats",
+]
+
+COUNTED_STATES = ("pending", "running", "retrying", "blocked")
+MIN_PAGE_ROWS = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,28 +125,67 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
     """
     Count each queue's jobs by state, exactly.
     """
-    jobs = tables.jobs.c
-    states = ("pending", "running", "retrying", "blocked")
-    counts = (sa.func.count(sa.case((in_state(tables, state), 1))) for state in states)
-    oldest = sa.func.min(due_since(tables), type_=jobs.available_at.type)
-    grouped = sa.select(jobs.queue, sa.func.count(), oldest, *counts).group_by(jobs.queue).order_by(jobs.queue)
+    in_states = [in_state(tables, state) for state in COUNTED_STATES]
     # Through the claim index, InnoDB would look up every row separately.
-    query = by_primary_key(grouped, tables.jobs)
-    return [
-        QueueStats(queue, pending, total - pending - running, running, total, since, retrying, blocked)
-        for queue, total, since, pending, running, retrying, blocked in connection.execute(query)
-    ]
+    query = by_primary_key(_counting(tables.jobs.c.queue, due_since(tables), *in_states), tables.jobs)
+    return [_stats_of(row) for row in connection.execute(query)]
 
 
 def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list[QueueStats]:
     """
-    Count each queue's jobs by state, up to `limit`. It reads lane by lane, so a long backlog costs no more.
+    Count each queue's jobs by state, up to `limit`. It reads a long queue lane by lane, so its length costs no more.
     """
-    lanes: dict[str, list[QueueStats]] = {}
-    for lane in find_lanes(connection, tables, ()):
-        lanes.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
-    found = [_add_up(queue, lanes[queue], limit) for queue in sorted(lanes, key=str)]  # SQLite allows a blob
+    short, lanes = count_short_queues(connection, tables, limit, *(in_state(tables, state) for state in COUNTED_STATES))
+    parts = {row[0]: [_stats_of(row)] for row in short}
+    for lane in lanes:
+        parts.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
+    found = [_add_up(queue, parts[queue], limit) for queue in sorted(parts, key=str)]  # SQLite allows a blob
     return [stats for stats in found if stats.total]
+
+
+def count_short_queues(
+    connection: sa.Connection, tables: Tables, limit: int, *conditions: sa.ColumnElement[bool]
+) -> tuple[list[sa.Row[Any]], list[Lane]]:
+    """
+    Count the jobs of many queues together, in pages of about `limit` jobs. Queues that fill most of a page are skipped.
+
+    Returns:
+        For each short queue its name, its size, its earliest due time and how many jobs meet each condition. Then the
+        lanes of the skipped queues.
+    """
+    name = tables.jobs.c.queue
+    size = max(limit, MIN_PAGE_ROWS)
+    flags = (sa.case((condition, 1)) for condition in conditions)
+    jobs = by_ready_index(sa.select(name, due_since(tables), *flags).order_by(name).limit(size), tables)
+    short: list[sa.Row[Any]] = []
+    lanes: list[Lane] = []
+    ends: set[Any] = set()
+    rest = name >= ""  # admits the partial index
+    while True:
+        queue, since, *met = jobs.where(rest).subquery().c
+        page = connection.execute(_counting(queue, since, *(flag == 1 for flag in met))).all()
+        if sum(row[1] for row in page) < size:
+            return [*short, *page], lanes
+        last, total = end = page[-1][:2]  # this queue may have more jobs
+        if end in ends:  # SQLite allows a name that is not UTF-8, which is read as a lower one
+            return short, lanes
+        ends.add(end)
+        short += page[:-1]
+        rest = name >= last
+        if total > size / 2:
+            lanes += find_lanes(connection, tables, [last])
+            rest = name > last
+
+
+def _counting(queue: sa.ColumnElement[str], since: sa.ColumnElement[datetime], *conditions: Any) -> Query:
+    counts = (sa.func.count(sa.case((condition, 1))) for condition in conditions)
+    oldest = sa.func.min(since, type_=Instant())
+    return sa.select(queue, sa.func.count(), oldest, *counts).group_by(queue).order_by(queue)
+
+
+def _stats_of(row: sa.Row[Any]) -> QueueStats:
+    queue, total, since, pending, running, retrying, blocked = row
+    return QueueStats(queue, pending, total - pending - running, running, total, since, retrying, blocked)
 
 
 def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, limit: int) -> dict[str, datetime]:

@@ -8,7 +8,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._consumer.lanes import find_lanes, in_lane
+from sqlqueue._admin.jobs.job_queries import count_short_queues
+from sqlqueue._consumer.lanes import in_lane
 from sqlqueue._database import by_ready_index
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import wait_mark, waits_for
@@ -45,11 +46,12 @@ def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int
     """
     Count the jobs that a worker has released because it lacked their encryption key.
 
-    Only the last `limit` jobs of each lane are read, because released jobs go there.
+    Of a long queue, only the last `limit` jobs of each lane are read, because released jobs go there.
     """
     jobs = tables.jobs.c
-    count = 0
-    for lane in find_lanes(connection, tables, ()):
+    short, lanes = count_short_queues(connection, tables, limit, waits_for(tables.jobs) == wait_mark(MISSING_KEY))
+    count: int = sum(row[-1] for row in short)
+    for lane in lanes:
         reasons = sa.select(waits_for(tables.jobs)).where(*in_lane(tables, lane))
         latest = by_ready_index(reasons.order_by(jobs.available_at.desc()).limit(limit), tables).subquery()
         lacks_key = waits_for(latest) == wait_mark(MISSING_KEY)

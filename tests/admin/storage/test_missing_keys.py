@@ -14,6 +14,7 @@ from cryptography.fernet import Fernet
 from sqlqueue import Queue, Sensitive, chain
 from sqlqueue.prometheus import Metrics
 from tests.support.cli import run
+from tests.support.rows import put
 
 OLD, NEW = Fernet.generate_key(), Fernet.generate_key()
 
@@ -62,3 +63,14 @@ def test_jobs_that_wait_for_a_key_show_in_a_metric_and_in_doctor_without_the_app
     app.drain(limit=1)
     assert metrics.get_sample_value("sqlqueue_missing_key_jobs") == 1
     assert "workers lack the encryption key of 1 job" in run("doctor", "--url", database.url).output
+
+
+@pytest.mark.integration
+def test_jobs_that_wait_for_a_key_are_counted_in_long_and_short_queues(deploy, observer):
+    job = deploy(OLD)[1]
+    for name in ("a", "long", "z"):
+        job.options(queue=name).enqueue_now("s3cret")
+    app, _ = deploy(NEW)
+    app.drain(limit=3)
+    put(observer, app, 11_000, queue="long", due_in=-30)
+    assert Metrics(app).registry.get_sample_value("sqlqueue_missing_key_jobs") == 3
