@@ -10,7 +10,7 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from . import after, database_of, now, update_row
+from . import after, database_of, delete_by_keys, now, update_row
 from .schema import Tables
 
 __all__ = [
@@ -123,5 +123,4 @@ def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     controls = tables.controls.c
     is_old = controls.created_at < after(-CANCELS_KEPT)
     is_passing = is_under(tables, CANCEL, TROUBLE, DRAINING, TERMINATE)
-    if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
-        connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))
+    delete_by_keys(connection, tables.controls, connection.scalars(sa.select(controls.name).where(is_passing, is_old)))
