@@ -22,7 +22,7 @@ from sqlqueue._features.waiting.locked_keys import BATCH, LockedKeys
 from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._features.waiting.throttles.timers import MAX_PER_TICK, TimerSet
 from sqlqueue._features.workflows.counts import unfolded_batches
-from sqlqueue._lifecycle.batches import fold_batch
+from sqlqueue._lifecycle.batches import fold_batch, fold_group
 from sqlqueue._lifecycle.transition import FollowUp
 from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.logs import log
@@ -62,12 +62,15 @@ class Repairs:
                     hand_on = partial(self._hand_on, keys, is_repair=work.is_repair)
                     has_changed |= self.note_woken(self._locked.write(hand_on))
         while batches:
-            parents = set()
-            for id in sorted(batches, reverse=True):
+            parents: dict[int, int | None] = {}
+            for group in in_groups(sorted(batches)) if len(batches) > 1 else ():
+                with _logging_errors():
+                    parents |= self._database.change(fold_group, group)
+            for id in sorted(batches - parents.keys(), reverse=True):
                 with _logging_errors():  # one that cannot be read must not keep the others waiting
-                    parents.add(self._locked.write(partial(self._fold, id)))
-                    has_changed = True
-            batches = {id for id in parents if id is not None}
+                    parents[id] = self._locked.write(partial(self._fold, id))
+            has_changed |= bool(parents)
+            batches = {id for id in parents.values() if id is not None}
         if has_changed:
             self._finder.invalidate()
         return has_changed
