@@ -2,7 +2,7 @@
 Counts and descriptions of queued jobs.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -166,10 +166,10 @@ def count_short_queues(
         page = connection.execute(_counting(queue, since, *(flag == 1 for flag in met))).all()
         if sum(row[1] for row in page) < size:
             return [*short, *page], lanes
-        last, total = end = page[-1][:2]  # this queue may have more jobs
-        if end in ends:  # SQLite allows a name that is not UTF-8, which is read as a lower one
+        last, total = page[-1][:2]  # this queue may have more jobs
+        if (last, total) in ends:  # SQLite allows a name that is not UTF-8, which is read as a lower one
             return short, lanes
-        ends.add(end)
+        ends.add((last, total))
         short += page[:-1]
         rest = name >= last
         if total > size / 2:
@@ -183,7 +183,7 @@ def _counting(queue: sa.ColumnElement[str], since: sa.ColumnElement[datetime], *
     return sa.select(queue, sa.func.count(), oldest, *counts).group_by(queue).order_by(queue)
 
 
-def _stats_of(row: sa.Row[Any]) -> QueueStats:
+def _stats_of(row: Sequence[Any]) -> QueueStats:
     queue, total, since, pending, running, retrying, blocked = row
     return QueueStats(queue, pending, total - pending - running, running, total, since, retrying, blocked)
 
