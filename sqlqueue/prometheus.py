@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Se
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import partial
+from functools import cache, partial
 from itertools import product
 from typing import Any
 
@@ -98,8 +98,10 @@ class Metrics:
 
             queue.on(kind)(listener)
 
-        on(FinalEvent, lambda event, *shard: runs.labels(event.name, STATUSES[type(event)], *shard).inc())
-        on(JobAttempted, lambda event, *shard: seconds.labels(event.name, *shard).observe(event.seconds))
+        runs_of = cache(runs.labels)  # which checks its arguments and takes a lock at each call
+        seconds_of = cache(seconds.labels)
+        on(FinalEvent, lambda event, *shard: runs_of(event.name, STATUSES[type(event)], *shard).inc())
+        on(JobAttempted, lambda event, *shard: seconds_of(event.name, *shard).observe(event.seconds))
         on(SettlementFailed, lambda event, *shard: (errors.labels(*shard) if shard else errors).inc(event.jobs))
         for name in shards:
             errors.labels(name)

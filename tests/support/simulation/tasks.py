@@ -105,7 +105,7 @@ def going_back(world: World) -> None:
     revoke_task(world, jobs[0])
     push(world, *jobs)
     world.scheduler.sleep(world.random.choice((0, 0.003, 0.1)))
-    broker = SimpleNamespace(prepare=lambda task: partial(_publish, world, world.history.jobs[task.id]))
+    broker = SimpleNamespace(has_groups=False, prepare=lambda task: partial(_publish, world, world.history.jobs[task.id]))
     world.history.handing_back.add(thread)
     try:
         HandBack(world.application.queue, Library.name, broker, MoveReport()).run([jobs[0].queue], dry_run=False)
