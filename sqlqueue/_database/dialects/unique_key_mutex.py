@@ -8,8 +8,10 @@ until the key is taken or known to be a duplicate. It is not held until the comm
 It only prevents deadlocks. The row's lock keeps the key unique, so a push may always go on without the mutex.
 """
 
-from collections.abc import Iterable, Iterator
+import json
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import pairwise
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -18,7 +20,7 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.errors import error_codes
 
-from .base import driver_connection, text
+from .base import driver_connection, table_name, text
 from .mysql import NOWAIT, try_lock
 from .orphaned_transactions import NOT_SUPPORTED
 
@@ -32,10 +34,16 @@ IS_USABLE = "sqlqueue_turnstile"
 REFUSALS = (NOT_SUPPORTED, 1105)  # the second is that of Percona XtraDB Cluster's strict mode
 
 # Named locks are global to the server, and a name has at most 64 characters.
-_NAME = "CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, DATABASE()), :in_table, :{}), 224))"
-_ACQUIRE = f"GET_LOCK({_NAME.format('entering')}, LEAST(:max_wait, @@innodb_lock_wait_timeout))"
-_RELEASE = f"RELEASE_LOCK({_NAME.format('leaving')})"
-_RELEASE_PREVIOUS = f"RELEASE_LOCK({_NAME.format('previous')})"
+_NAME = "CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', COALESCE(:in_schema, DATABASE()), :in_table, {}), 224))"
+_ACQUIRE = f"GET_LOCK({_NAME.format(':entering')}, LEAST(:max_wait, @@innodb_lock_wait_timeout))"
+_RELEASE = f"RELEASE_LOCK({_NAME.format(':leaving')})"
+_RELEASE_PREVIOUS = f"RELEASE_LOCK({_NAME.format(':previous')})"
+# The same for the rows of `_PAIRS`. InnoDB writes each row before it evaluates the next.
+_HAND_OVER = f"IF(CONCAT_WS('', {_RELEASE}, {_ACQUIRE}) = '', :entering, :entering)"
+_HAND_OVER = _HAND_OVER.replace(":leaving", "pair.leaving").replace(":entering", "pair.entering")
+_KEY = "VARCHAR(255) CHARACTER SET utf8mb4"
+_PAIRS = f"JSON_TABLE(:pairs, '$[*]' COLUMNS (leaving {_KEY} PATH '$[0]', entering {_KEY} PATH '$[1]')) AS pair"
+_RELEASE_ALL = f"SELECT COUNT(RELEASE_LOCK({_NAME.format('pair.entering')})) FROM {_PAIRS}"
 
 _locked_keys: WeakKeyDictionary[sa.RootTransaction, set[str]] = WeakKeyDictionary()
 
@@ -50,6 +58,7 @@ class KeyMutex:
         self._table = table
         self._current: str | None = None
         self._previous: str | None = None
+        self._releasing_all: sa.TextClause | None = None
 
     def acquire(self, key: str) -> str | sa.TextClause:
         """
@@ -77,13 +86,42 @@ class KeyMutex:
             values["leaving"] = self._previous
         return self._bound(f"IF(CONCAT_WS('', {calls}) = '', :entering, :entering)", **values)
 
+    def can_insert_all(self, keys: Iterable[str]) -> set[str]:
+        """
+        Those of the keys that `insert_all` accepts.
+        """
+        return set() if NOWAIT in self._connection.info else set(keys) - _locked_by(self._connection)
+
+    def insert_all(self, keys: Sequence[str], *, exclusive: bool) -> None:
+        """
+        Insert keys with one statement, in their order and each under its mutex. Those that exist are locked instead.
+
+        A duplicate must not be an error: undoing the rows before it would deadlock the pushes that wait for them.
+        """
+        self.release()
+        connection = self._connection
+        note_locked(connection, keys)
+        has_mutex = _is_usable(connection)
+        value = _HAND_OVER if has_mutex else "pair.entering"
+        insert = f"INTO {table_name(connection, self._table)} (`key`) SELECT {value} FROM {_PAIRS}"
+        insert = f"INSERT {insert} ON DUPLICATE KEY UPDATE `key` = `key`" if exclusive else f"INSERT IGNORE {insert}"
+        pairs = json.dumps(list(pairwise(["", *keys])))
+        if has_mutex:  # an error does not tell at which key the statement has stopped
+            self._releasing_all = self._bound(_RELEASE_ALL, pairs=pairs)
+            connection.execute(self._bound(insert, pairs=pairs, max_wait=MAX_WAIT_WITH_KEYS))
+        else:
+            connection.execute(text(insert), {"pairs": pairs})
+        self.release()
+
     def release(self) -> None:
         """
         Release the named lock. If that fails, discard the connection, because a rollback would not release it.
         """
-        if self._current is None:
+        if self._releasing_all is not None:
+            statement = self._releasing_all
+        elif self._current is None:
             return
-        if self._previous is None:
+        elif self._previous is None:
             statement = self._bound(f"SELECT {_RELEASE}", leaving=self._current)
         else:  # the INSERT that was to release the previous one may have failed before it did
             both = f"SELECT {_RELEASE}, {_RELEASE_PREVIOUS}"
@@ -95,6 +133,7 @@ class KeyMutex:
             raise
         self._current = None
         self._previous = None
+        self._releasing_all = None
 
     def _enter_at_once(self, key: str) -> None:
         """

@@ -8,12 +8,13 @@ worker's.
 from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from itertools import groupby
 from typing import Any
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
-from sqlqueue._database import after, database_of, in_groups, microseconds, now
+from sqlqueue._database import Database, after, database_of, in_groups, microseconds, now, read_by_keys
 from sqlqueue._database.connections.fresh_reads import misses_commits, read_fresh
 from sqlqueue._database.dialects.unique_key_mutex import KeyMutex, key_mutex_for
 from sqlqueue._database.expressions import now_read
@@ -28,12 +29,14 @@ __all__ = [
     "ENDED",
     "KEY_ROUNDS",
     "UNTIL_STARTED",
+    "WORTH_A_CONNECTION",
     "KeyOwner",
     "KeyPolicy",
     "find_owner",
     "is_overdue",
     "is_unheld",
     "kept",
+    "keys_present",
     "own_keys",
     "policy_columns",
     "reserve_keys",
@@ -46,6 +49,8 @@ __all__ = [
 ]
 
 KEY_ROUNDS = 5
+WORTH_A_CONNECTION = 10
+"""The number of keys from which a lookup may take a second connection, on MySQL and MariaDB."""
 UNTIL_STARTED = "until-started"
 """In the column `owner`: the job frees the key when it starts."""
 ENDED = "let-go"
@@ -143,15 +148,37 @@ def reserve_keys(
             that is freed meanwhile is taken out of order, which can deadlock.
     """
     free: set[str] = set()
+    database = database_of(connection.dialect)
     if not one_by_one:
-        database = database_of(connection.dialect)
         for group in in_groups(sorted(keys)):
             free |= database.insert_new_keys(connection, tables.keys, group, locks_taken=locks_taken)
     with key_mutex_for(connection, tables.keys) as mutex:
-        for key in sorted(set(keys) - free):
-            if not _take_key(connection, tables, key, mutex, exclusive=key in exclusive).alive:
-                free.add(key)
+        remaining = sorted(set(keys) - free)
+        absent = _absent_keys(connection, tables, remaining, mutex)
+        for (is_absent, is_exclusive), run in groupby(remaining, lambda key: (key in absent, key in exclusive)):
+            for group in in_groups(list(run)):
+                if is_absent and len(group) > 2:  # fewer take no more statements one by one
+                    mutex.insert_all(group, exclusive=is_exclusive)
+                    free.update(connection.scalars(_ownerless(tables, database), {"ids": group}))
+                for key in group:
+                    if key not in free and not _take_key(connection, tables, key, mutex, exclusive=is_exclusive).alive:
+                        free.add(key)
     return free
+
+
+def _absent_keys(connection: sa.Connection, tables: Tables, keys: Sequence[str], mutex: KeyMutex) -> set[str]:
+    """
+    On InnoDB, those of many keys that have no row. A row that exists may have to be taken over under its mutex.
+    """
+    database = database_of(connection.dialect)
+    if len(keys) < WORTH_A_CONNECTION or not database.locks_duplicates:
+        return set()
+
+    def read(reader: sa.Connection) -> set[str]:
+        present = read_by_keys(reader, keys_present(tables, database), keys)
+        return mutex.can_insert_all(keys) - {row.key for row in present}
+
+    return (read_fresh(connection, read) or set()) if misses_commits(connection) else read(connection)
 
 
 def find_owner(connection: sa.Connection, tables: Tables, key: str, *, exclusive: bool) -> KeyOwner:
@@ -412,6 +439,21 @@ def _taken(tables: Tables) -> Query:
     wanted = keys.key.in_(sa.bindparam("taken", expanding=True))
     for_ever = keys.job_id.is_(None) & keys.expires_at.is_(None)
     return sa.select(keys.key).where(wanted, for_ever | (keys.expires_at > now()) | ~is_unheld(tables))
+
+
+@built_once
+def keys_present(tables: Tables, database: Database) -> Query:
+    return sa.select(tables.keys.c.key).where(database.among(tables.keys.c.key))
+
+
+@built_once
+def _ownerless(tables: Tables, database: Database) -> Query:
+    """
+    Those of some locked keys that are free. Only a locking read shows rows that are newer than the snapshot.
+    """
+    keys = tables.keys.c
+    query = sa.select(keys.key).where(keys.job_id.is_(None), keys.expires_at.is_(None))
+    return database.lock_by_key(query, tables.keys).with_for_update(read=True, of=tables.keys)
 
 
 @built_once

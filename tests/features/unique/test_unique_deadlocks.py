@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from itertools import count
+from string import ascii_lowercase
 
 import pymysql
 import pytest
@@ -202,6 +203,85 @@ def test_pushes_of_several_keys_wait_together(freed, race, engine, queue, job):
             jobs = [job.options(unique=key).bind() for key in keys]
             race.start(lambda caller, jobs=jobs: queue.push_many(caller, jobs))
     assert race.results() == [1, 0]
+
+
+def many(job, keys=ascii_lowercase, **options):
+    """Enough keys to be inserted with one statement."""
+    return [job.options(unique=key, **options).bind() for key in keys]
+
+
+@both_levels
+@pytest.mark.parametrize("conflict", ["keep", "replace"])
+def test_imports_of_the_same_new_keys_wait_together(conflict, race, engine, queue, job):
+    """P3: each key has one job."""
+    first = race.caller()
+    assert queue.push_many(first, many(job, "klm")) == 3
+    for keys in (ascii_lowercase, ascii_lowercase[::-1], "klmnopqrstuvwxyz"):
+        race.start(lambda caller, keys=keys: queue.push_many(caller, many(job, keys, on_conflict=conflict)))
+    first.commit()
+    assert sum(race.results()) == 23
+    assert len(job_ids(engine, queue)) == 26
+
+
+@both_levels
+def test_imports_of_expired_and_new_keys_wait_together(level, race, engine, queue, job):
+    for key in "def":
+        leave_expired_key(engine, queue, job.options(unique=key))
+    first = race.caller()
+
+    def push(caller):
+        return queue.push_many(caller, many(job, "defghijklmnop"))
+
+    with after_statement(INSERTS_KEY, lambda: race.start(push), first):
+        assert push(first) == 13
+    first.commit()
+    assert race.results() == [0]
+
+
+def test_an_import_holds_only_the_named_lock_of_the_key_that_it_waits_for(race, observer, queue, job):
+    first = race.caller()
+    job.options(unique="m").push(first)
+    importing = race.caller()
+    race.start(lambda caller: queue.push_many(caller, many(job)), importing)
+    used = sa.text("SELECT IS_USED_LOCK(CONCAT('sqlqueue', SHA2(CONCAT_WS(' ', DATABASE(), 'sqlqueue_keys', :key), 224)))")
+    assert [one.options.unique for one in many(job) if first.scalar(used, {"key": one.key})] == ["m"]
+    first.commit()
+    assert race.results() == [25]
+    assert named_locks_of(importing) == 0
+
+
+def test_an_import_that_times_out_leaves_no_named_lock(race, queue, job):
+    job.options(unique="m").push(race.caller())
+    caller = race.caller(patience=1)
+    with pytest.raises(DBAPIError) as caught:
+        queue.push_many(caller, many(job))
+    assert caught.value.orig.args[0] == LOCK_TIMEOUT
+    assert named_locks_of(caller) == 0
+
+
+def test_an_import_does_not_wait_behind_a_push_that_waits_for_one_of_its_keys(race, queue, job):
+    owner = race.caller()
+    job.options(unique="m").push(owner)
+    race.start(job.options(unique="m").push)
+    assert queue.push_many(owner, many(job)) == 25
+    owner.commit()
+    assert not race.results()[0].created
+
+
+@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
+def test_an_open_import_holds_up_no_other_push(race, queue, job):
+    """P3: neither of other keys nor without one."""
+    assert queue.push_many(race.caller(), many(job)) == 26
+    other = race.caller(patience=1)
+    assert queue.push_many(other, [*many(job, [f"{key}2" for key in ascii_lowercase]), job.options(unique=False).bind()]) == 27
+
+
+def test_a_proxy_sees_no_named_lock_of_an_import(race, engine, queue, job, monkeypatch):
+    caller = race.caller()
+    monkeypatch.setattr(caller.connection.driver_connection, "thread_id", lambda: 2**31)
+    with statements(engine) as sent:
+        assert queue.push_many(caller, many(job)) == 26
+    assert not any("_LOCK(" in statement for statement in sent)
 
 
 def test_batches_wait_together(race, engine, queue, job):

@@ -5,6 +5,7 @@ Many unique jobs in one `push_many`: a first import, and one that is repeated.
 import json
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from random import Random
 
 import pytest
 import sqlalchemy as sa
@@ -14,11 +15,12 @@ from sqlqueue.testing import Clock
 from tests.support.callers import complete_everything, each_level, take_a_snapshot
 from tests.support.internals import sweep_keys, tables_of
 from tests.support.producers import job_ids, make_orders, statements
-from tests.support.workers import eventually
+from tests.support.workers import eventually, work_off
 
 pytestmark = pytest.mark.integration
 
 SIZE = 10
+FUTURE = datetime(2100, 1, 1, tzinfo=UTC)
 WAITING_SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 
 
@@ -44,16 +46,116 @@ def numbers_in(queue):
         return [json.loads(payload)["number"] for payload in session.scalars(sa.select(jobs.c.payload).order_by(jobs.c.id))]
 
 
-@pytest.mark.databases("postgresql", "sqlite")
-@pytest.mark.parametrize("options", [{}, {"unique_for": 60}, {"unique_until": "started"}])
+def push_and_count(engine, queue, jobs):
+    """How many jobs are new, and the statements that took. InnoDB is asked too, as its drivers may send one for each row."""
+    with statements(engine) as sent, engine.begin() as connection:
+
+        def received():
+            is_innodb = engine.dialect.name in ("mysql", "mariadb")
+            return int(connection.exec_driver_sql("SHOW SESSION STATUS LIKE 'Questions'").one()[1]) if is_innodb else 0
+
+        before = received()
+        return queue.push_many(connection, jobs), max(received() - before, len(sent))
+
+
+@pytest.mark.parametrize("options", [{}, {"unique_for": 60}, {"unique_until": "started"}, {"on_conflict": "replace"}])
 def test_a_thousand_new_keys_take_a_few_statements(engine, queue, job, options):
-    with statements(engine) as sent:
-        assert push_all(engine, queue, keyed(job, range(1000), **options)) == 1000
-    assert len(sent) <= 30
+    created, sent = push_and_count(engine, queue, keyed(job, range(1000), **options))
+    assert created == 1000
+    assert sent <= 30
     assert numbers_in(queue) == list(range(1000))  # although the keys sort as text
     ids = job_ids(engine, queue)
     for number in (0, 499, 500, 999):
         assert job.options(unique=str(number)).enqueue_now(-1) == Pushed(ids[number], created=False)
+
+
+def test_a_thousand_new_keys_from_the_arguments_take_a_few_statements(engine, queue, job):
+    created, sent = push_and_count(engine, queue, [job.options(unique=True).bind(number) for number in range(1000)])
+    assert created == 1000
+    assert sent <= 30
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{}, {"unique_until": "started"}, {"deadline": FUTURE}, {"on_conflict": "replace"}, {"on_conflict": "replace", "max_delay": 60}],
+)
+def test_jobs_that_repeat_ten_keys_take_at_most_one_statement_for_ten(engine, queue, job, options):
+    jobs = [job.options(unique=str(number % 10), **options).bind(number) for number in range(2000)]
+    for new in (10, 0):
+        created, sent = push_and_count(engine, queue, jobs)
+        assert created == new
+        assert sent <= 200
+        assert numbers_in(queue) == list(range(1990, 2000) if "on_conflict" in options else range(10))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_repeated_keys_end_as_if_each_job_were_pushed_alone(engine, queue, job, seed):
+    """I2: the same arguments, options and order."""
+    replacing = {"on_conflict": "replace"}
+    late = {"deadline": datetime(2000, 1, 1, tzinfo=UTC)}
+    choices = [{}, {"priority": 1}, {"unique_until": "started"}, late, replacing, replacing | {"priority": 2}, replacing | late]
+    random = Random(seed)
+    jobs = [job.options(unique=str(random.randrange(12)), **random.choice(choices)).bind(number) for number in range(60)]
+    tables = tables_of(queue)
+    keys = tables.keys.c
+    columns = tables.jobs.c["payload", "priority", "deadline", "unique_key", "headers"]
+    query = sa.select(*columns, keys.key, keys.owner).outerjoin(tables.keys, keys.job_id == tables.jobs.c.id).order_by(tables.jobs.c.id)
+    with engine.connect() as connection:
+        created = sum(one.push(connection).created for one in jobs)
+        expected = connection.execute(query).all()
+        connection.rollback()
+        assert queue.push_many(connection, jobs) == created
+        assert connection.execute(query).all() == expected
+
+
+def test_a_replacement_without_max_delay_restarts_it_for_the_next_in_the_same_push(engine, queue, job):
+    debounced = job.options(unique="key", on_conflict="replace", delay=60)
+    debounced.enqueue_now(0)
+    Clock(queue).advance(seconds=50)
+    push_all(engine, queue, [debounced.bind(1), debounced.options(max_delay=60).bind(2)])
+    Clock(queue).advance(seconds=30)
+    assert queue.claim() == []
+
+
+def test_a_successor_is_no_repeat_of_a_duplicate_in_the_same_push(engine, queue):
+    @queue.job(name="poll", unique="key")
+    def poll(number: int):
+        push_all(engine, queue, [poll.bind(1), poll.options(delay=60).bind(2)])
+
+    poll.enqueue_now(0)
+    work_off(queue)
+    assert numbers_in(queue) == [2]
+
+
+def test_a_successor_is_no_duplicate_among_other_keys(engine, queue, job):
+    @queue.job(name="poll", unique="key")
+    def poll(number: int):
+        push_all(engine, queue, [poll.options(delay=60).bind(0), *keyed(job, [1, 2], delay=60)])
+
+    poll.enqueue_now(-1)
+    work_off(queue)
+    assert numbers_in(queue) == [0, 1, 2]
+
+
+@pytest.mark.databases("postgresql")
+def test_new_keys_are_written_once(engine, queue, job):
+    push_all(engine, queue, keyed(job, range(0, 6000, 1000)))
+    with engine.begin() as connection:
+        assert queue.push_many(connection, keyed(job, range(6000))) == 5994
+        assert connection.exec_driver_sql("SELECT pg_stat_get_xact_tuples_updated('sqlqueue_keys'::regclass)").scalar() == 0
+    assert numbers_in(queue)[6:] == [number for number in range(6000) if number % 1000]
+    assert push_all(engine, queue, keyed(job, range(6000))) == 0
+
+
+@pytest.mark.parametrize("expired", [[7], [0, 7, 19], range(1, 20)])
+def test_expired_keys_among_new_ones_are_taken_in_the_order_of_their_jobs(engine, queue, job, expired):
+    """I2: ids follow the order of the jobs."""
+    push_all(engine, queue, keyed(job, expired, unique_for=60))
+    work_off(queue)
+    Clock(queue).advance(seconds=61)
+    assert push_all(engine, queue, keyed(job, range(20))) == 20
+    assert numbers_in(queue) == list(range(20))
+    assert [one.enqueue_now().id for one in keyed(job, range(20))] == job_ids(engine, queue)
 
 
 @pytest.mark.parametrize("unique", [str, lambda number: True], ids=["given", "from the arguments"])
