@@ -67,6 +67,19 @@ def test_a_schema_for_each_tenant(tenant: Engine, observer: Engine, queue: Queue
     assert job_ids(observer, queue) == []
 
 
+def test_many_unique_jobs_follow_the_schema_of_their_connection(tenant, engine, observer, queue):
+    job = queue.job(name="job")(lambda: None)
+    keys = tables_of(queue).keys
+    engine.dispose()  # SQLite attaches the schema to new connections
+    with engine.connect().execution_options(**tenant.get_execution_options()) as connection:
+        queue.metadata.create_all(connection)
+        assert queue.push_many(connection, [job.options(unique=str(number)).bind() for number in range(20)]) == 20
+        assert connection.scalar(sa.select(sa.func.count(keys.c.job_id))) == 20
+        connection.commit()
+    with observer.connect() as connection:
+        assert connection.execute(sa.select(keys).where(keys.c.key.contains("job/"))).all() == []
+
+
 @pytest.mark.parametrize(
     "set_up",
     [

@@ -20,8 +20,8 @@ import sqlalchemy as sa
 from sqlqueue._database import database_of
 from sqlqueue._database.errors import error_codes
 
-from .base import driver_connection, table_name, text
-from .mysql import NOWAIT, try_lock
+from .base import driver_connection, text
+from .mysql import NOWAIT, TextOnTable, try_lock
 from .orphaned_transactions import NOT_SUPPORTED
 
 __all__ = ["KeyMutex", "key_mutex_for", "note_locked"]
@@ -103,14 +103,13 @@ class KeyMutex:
         note_locked(connection, keys)
         has_mutex = _is_usable(connection)
         value = _HAND_OVER if has_mutex else "pair.entering"
-        insert = f"INTO {table_name(connection, self._table)} (`key`) SELECT {value} FROM {_PAIRS}"
+        insert = f"INTO <{self._table.fullname}> (`key`) SELECT {value} FROM {_PAIRS}"
         insert = f"INSERT {insert} ON DUPLICATE KEY UPDATE `key` = `key`" if exclusive else f"INSERT IGNORE {insert}"
         pairs = json.dumps(list(pairwise(["", *keys])))
         if has_mutex:  # an error does not tell at which key the statement has stopped
             self._releasing_all = self._bound(_RELEASE_ALL, pairs=pairs)
-            connection.execute(self._bound(insert, pairs=pairs, max_wait=MAX_WAIT_WITH_KEYS))
-        else:
-            connection.execute(text(insert), {"pairs": pairs})
+        values = {"pairs": pairs, "max_wait": MAX_WAIT_WITH_KEYS, **self._scope()}
+        connection.execute(TextOnTable(insert, self._table), values)
         self.release()
 
     def release(self) -> None:
@@ -147,9 +146,11 @@ class KeyMutex:
             try_lock(self._connection, self._table, {"key": key}, shared=False)
 
     def _bound(self, sql: str, **values: Any) -> sa.TextClause:
-        schema = self._connection.schema_for_object(self._table)
-        clause: sa.TextClause = text(sql).bindparams(in_schema=schema, in_table=self._table.name, **values)
+        clause: sa.TextClause = text(sql).bindparams(**self._scope(), **values)
         return clause
+
+    def _scope(self) -> dict[str, str | None]:
+        return {"in_schema": self._connection.schema_for_object(self._table), "in_table": self._table.name}
 
 
 @contextmanager
