@@ -174,6 +174,15 @@ def test_ids_follow_the_order_of_new_jobs_between_duplicates_and_jobs_without_ke
     assert numbers_in(queue) == [*range(0, 30, 3), *(number for number in reversed(range(30)) if number % 3)]
 
 
+def test_keys_may_have_the_characters_of_an_array_literal(engine, queue, job):
+    keys = ['"', "\\", '\\"', "a,b", "a", "b", "{a}", "NULL", '","', "'", "%s", ":a"]
+    jobs = [job.options(unique=key).bind(0) for key in keys]
+    assert [push_all(engine, queue, jobs) for _ in range(2)] == [len(keys), 0]
+    assert [one.enqueue_now().id for one in jobs] == job_ids(engine, queue)
+    work_off(queue)
+    assert push_all(engine, queue, jobs) == len(keys)
+
+
 def test_each_key_keeps_its_own_policy(engine, queue, job):
     jobs = [*keyed(job, range(3)), *keyed(job, range(3, 6), unique_for=60), *keyed(job, range(6, SIZE), unique_for=600)]
     push_all(engine, queue, jobs)
