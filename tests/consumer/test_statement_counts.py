@@ -64,7 +64,7 @@ def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: Ser
 OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], int]]] = {
     "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_two_tables else 2),
     # The jobs and their keys are each locked and deleted.
-    "done, with a key": (lambda: DONE, True, lambda kind: 4),
+    "done, with a key": (lambda: DONE, True, lambda kind: 1 if kind.writes_two_tables else 3),
     # One statement reads the earlier errors. PostgreSQL also tells idle workers of the new due time.
     "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 1 + kind.writes_two_tables),
     "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 1),

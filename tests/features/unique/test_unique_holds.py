@@ -285,7 +285,7 @@ def test_a_waiting_job_becomes_the_one_that_is_pushed(engine: Engine, observer: 
     assert again == Pushed(first.id, created=False)
     row = only_job(observer, queue)
     assert (row["payload"], row["queue"], row["priority"], row["max_attempts"]) == ('{"number":2}', "other", 7, 9)
-    assert (row["due_at"], row["available_at"], row["deadline"], row["headers"]) == (INSTANT, INSTANT, None, None)
+    assert (row["due_at"], row["available_at"], row["deadline"], row["headers"]) == (INSTANT, INSTANT, None, " {}")
     assert row["created_at"] >= moment
     assert replace(engine, job, 3, queue="other") == again
     (delivery,) = queue.claim("other")

@@ -67,7 +67,7 @@ def test_a_retried_job_keeps_its_mark(observer, queue, job, options):
     id = job.options(**options).enqueue_now().id
     change(observer, queue, [id], attempts=5)  # so it fails before it starts, with its key
     assert queue.claim() == []
-    queue.failed.retry(ids=[id])
+    queue.failed.retry(id=id)
     assert claim_and_look(queue)[1] == bool(options)
     assert job.enqueue_now().created == bool(options)
 
