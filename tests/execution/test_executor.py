@@ -139,12 +139,13 @@ def test_the_last_attempt_fails_for_good(queue: Queue) -> None:
 
 
 def test_work_that_nobody_would_do_is_not_called_done(queue: Queue) -> None:
-    async def later() -> None: ...
+    async def stream():
+        yield 1
 
     def steps() -> Iterator[int]:
         yield 1
 
-    for number, start in enumerate((later, steps)):
+    for number, start in enumerate((stream, steps)):
         queue.job(name=f"starts-{number}")(lambda start=start: start())
         assert "that is never run" in error_of(run_named(queue, f"starts-{number}"))
 
