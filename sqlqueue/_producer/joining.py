@@ -20,9 +20,9 @@ from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
 
 from .after_commit import ON_BEGIN
-from .closing import watch_closing
 from .joined_sends import JoinedSend
 from .pending_sends import watch_commit
+lazy from .closing import watch_closing
 
 __all__ = ["Block", "current_block", "joining"]
 
