@@ -26,11 +26,11 @@ from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import LockTimeout, NotTransactional, OptionError
 
 from .after_commit import OpenTransaction, following
-from .joined_sends import JoinedSend
 from .joining import current_block, joining
 from .late_pushes import refuse_if_closed, refuse_if_ended
-from .pending_sends import add_send
 from .run_sessions import RunSessions, sessions_of
+lazy from .joined_sends import JoinedSend
+lazy from .pending_sends import add_send
 
 __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
 

@@ -20,11 +20,13 @@ from sqlqueue._model.runs.context import current_run
 from sqlqueue._model.text.wording import type_name
 
 from .after_commit import ON_BEGIN
-from .joined_sends import JoinedSend
-from .pending_sends import watch_commit
 lazy from .closing import watch_closing
+lazy from .joined_sends import JoinedSend
+lazy from .pending_sends import watch_commit
 
 __all__ = ["Block", "current_block", "joining"]
+
+type Sends = list[JoinedSend]
 
 _blocks: ContextVar[tuple[Block, ...]] = ContextVar("sqlqueue_joining", default=())
 
@@ -48,7 +50,7 @@ class Block:
     has_transaction_ended: bool = False
     begun_by_send: object = None
     """The transaction that a send has begun, until the application's own `begin()` takes it over."""
-    sends: list[JoinedSend] = field(default_factory=list)
+    sends: Sends = field(default_factory=list)
 
     @property
     def is_joinable(self) -> bool:
