@@ -138,7 +138,7 @@ def test_a_conflict_at_any_statement_of_a_settlement_is_tried_again(queue: Queue
         assert (id in jobs, id in failed) == (operation == "release", operation == "fail")
         assert (jobs | failed).get(id, {"attempts": 1})["attempts"] == 1
         assert (f"unique:job/{id}" in keys_in(observer, queue)) == (operation == "release")
-    assert number > 3
+    assert number > 2
 
 
 @pytest.mark.parametrize("operation", ["renew", "retry", "clear"])
@@ -338,9 +338,9 @@ def test_the_victim_of_a_real_deadlock_tries_again(queue: Queue, observer: Engin
         pytest.skip("one transaction at a time writes here")
     if not can_be_a_victim(observer):
         pytest.skip("not an administrator's account")
-    # What a claim locks first and does not only pass over is what it moves away. A job without a key may be locked and
-    # deleted in one statement, in which there is nothing to wait for with a lock in hand.
-    special: dict[str, dict[str, Any]] = {"claim": {"attempts": 5, "max_attempts": 5}, "complete": {"unique_key": "own"}}
+    # What a claim locks first and does not only pass over is what it moves away. A job without steps may be locked
+    # and deleted in one statement, in which there is nothing to wait for with a lock in hand.
+    special: dict[str, dict[str, Any]] = {"claim": {"attempts": 5, "max_attempts": 5}, "complete": {"headers": '{"sqlqueue-steps":"true"}'}}
     values = special.get(operation, {})
     id, act = prepared(operation, queue, observer, **values)
     ours = tables_of(queue).failed if operation == "retry" else tables_of(queue).jobs

@@ -92,7 +92,7 @@ def working(
 
 
 def working_async(url):
-    """A slot only starts the job, as in a worker with threads. The next step waits until the event loop is done with it."""
+    """A slot starts one job, and the event loop takes the others that wait. The next step waits until all have ended."""
     ended = threading.Semaphore(0)
 
     async def handler(number: int) -> None:
@@ -102,8 +102,9 @@ def working_async(url):
         start = worker.services.slots.run
 
         def run(waiting):
+            count = 1 + len(worker.services.slots._waiting)
             start(waiting, wait=False)
-            assert ended.acquire(timeout=PATIENCE)
+            assert all(ended.acquire(timeout=PATIENCE) for _ in range(count))
 
         worker.services.slots.run = run
 

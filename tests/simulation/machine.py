@@ -19,7 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from sqlqueue.testing import Clock
 from tests.simulation import checks, claims
-from tests.simulation.plans import QUEUES, JobPlan, Planner, labels_in
+from tests.simulation.plans import QUEUES, JobPlan, Planner, jobs_in, labels_in
 from tests.simulation.state import ERRORS, Model, Run
 from tests.simulation.system import WAYS, Handler, Snapshot, System
 
@@ -182,6 +182,8 @@ class Machine(RuleBasedStateMachine):
     @operation(running_members)
     def add_members(self) -> None:
         run, plans = self.random.choice(self.running_members()), [self.planner.workflow(1)]
+        while any(job.delay and job.unique and job.unique == run.job.plan.unique for job in jobs_in(*plans)):
+            plans = [self.planner.workflow(1)]  # that job would be the run's successor, which the model lacks
         assert run.job.member is not None
         batch = run.job.member.batch
         add = partial(self.system.add, batch.id, plans)

@@ -80,14 +80,18 @@ type Plan = tuple[JobPlan | BatchPlan, ...]
 """The links of a chain. A single job or batch is a chain of one link."""
 
 
-def labels_in(*plans: Plan) -> Iterator[str]:
-    """The labels of all jobs, those of callbacks included."""
+def jobs_in(*plans: Plan) -> Iterator[JobPlan]:
+    """All jobs, those of callbacks included."""
     for plan in plans:
         for link in plan:
             if isinstance(link, JobPlan):
-                yield link.label
+                yield link
             else:
-                yield from labels_in(*link.members, *link.callbacks.values())
+                yield from jobs_in(*link.members, *link.callbacks.values())
+
+
+def labels_in(*plans: Plan) -> Iterator[str]:
+    return (job.label for job in jobs_in(*plans))
 
 
 class Planner:
