@@ -75,12 +75,10 @@ def _is_ended_elsewhere(owner: Owner) -> bool:
     Whether the transaction has failed or was committed on the driver, or a transaction manager aborts it by closing.
     """
     if isinstance(owner, sa.Connection):
-        return not is_in_transaction(owner, may_ask=True)
+        return not is_in_transaction(owner)
     opened = open_transaction(owner)
     connection = None if opened is None else opened.connection()
-    if zope.is_managed(owner) or not owner.is_active:
-        return True
-    return connection is not None and not is_in_transaction(connection, may_ask=True)
+    return zope.is_managed(owner) or not owner.is_active or not (connection is None or is_in_transaction(connection))
 
 
 def _undo(owner: Owner) -> None:

@@ -8,7 +8,7 @@ import inspect
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, ClassVar, NamedTuple, Protocol
@@ -752,12 +752,9 @@ def commits_each_statement(connection: sa.Connection) -> bool:
     return is_open is False or _in_autocommit(connection.connection.dbapi_connection)
 
 
-def is_in_transaction(connection: sa.Connection, *, may_ask: bool = False) -> bool:
+def is_in_transaction(connection: sa.Connection) -> bool:
     """
     False if the transaction has ended, also behind SQLAlchemy's back, as by a commit on the driver's connection.
-
-    Args:
-        may_ask: MySQL's drivers miss a transaction whose statements have all returned rows. Send one that returns none.
     """
     if connection.invalidated:  # its writes are lost, not committed
         return True
@@ -767,11 +764,7 @@ def is_in_transaction(connection: sa.Connection, *, may_ask: bool = False) -> bo
     if (status := getattr(getattr(driver, "info", None), "transaction_status", None)) is not None:  # psycopg, psycopg2
         return bool(status)
     if (flags := getattr(driver, "server_status", None)) is not None:  # MySQL's drivers
-        if flags & 1 or not may_ask:
-            return bool(flags & 1)
-        with suppress(sa.exc.DBAPIError):  # the connection is then invalidated
-            connection.exec_driver_sql("DO 0")
-        return is_in_transaction(connection)
+        return bool(flags & 1)
     return getattr(driver, "in_transaction", None) is not False  # SQLite's drivers
 
 
