@@ -71,7 +71,6 @@ class Block:
         Wrap the push of a task, and record if it begins the transaction, which the application does not expect.
         """
         self.sends.append(send)
-        watch_closing(self.session, self.sync)
         if self.sync.in_transaction():
             yield
             return
@@ -122,6 +121,7 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
     with ExitStack() as cleanup:
         if issubclass(type(block.sync), Session):
             mark_closed_sessions()
+            watch_closing(session, block.sync)  # before `_watch_idle` takes the session's methods
             vars(block.sync).pop(CLOSED, None)
             block.note_transaction()
             on_begin = vars(block.sync).setdefault(ON_BEGIN, [])
@@ -131,6 +131,7 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
             if session is not block.sync:
                 watch_commit(block.sync)
         elif issubclass(type(session), sa.Connection):
+            watch_closing(session, session)
             for name in ("commit", "rollback"):
                 event.listen(session, name, block.end_transaction)
                 cleanup.callback(event.remove, session, name, block.end_transaction)

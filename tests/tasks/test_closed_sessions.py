@@ -2,6 +2,8 @@
 T6: what becomes of a joined send when its session is closed without a commit or a rollback.
 """
 
+import subprocess
+import sys
 from contextlib import suppress
 
 import dramatiq
@@ -233,3 +235,25 @@ async def test_an_async_session_decides_alike(send, sent, queue, async_engine, i
         errors.append(type(error))
     expected = {"nothing": [], "a write": [NotTransactional]}.get(ending, [KeyError])
     assert (sent(), errors) == (["joined"] * (ending == "nothing"), expected)
+
+
+FIRST_BLOCK = """
+import dramatiq, sqlalchemy as sa
+from sqlalchemy.orm import Session
+from sqlqueue import Queue
+from sqlqueue.dramatiq import SqlQueueBroker
+
+queue = Queue(engine := sa.create_engine("sqlite:///jobs.db"))
+queue.metadata.create_all(engine)
+actor = dramatiq.actor(lambda: None, actor_name="actor", broker=SqlQueueBroker(queue))
+with queue.joining(session := Session(engine)):
+    actor.send()
+    session.close()
+print(queue.size("default"))
+"""
+
+
+@pytest.mark.integration
+def test_a_close_inside_the_first_block_of_a_process_sends_too(tmp_path):
+    """T6: a block keeps the session's `close` from its start, so the patch has to be there by then."""
+    assert subprocess.check_output([sys.executable, "-c", FIRST_BLOCK], cwd=tmp_path, text=True) == "1\n"
