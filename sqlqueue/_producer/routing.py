@@ -22,6 +22,7 @@ from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import Workflow
 from sqlqueue._model.session_types import AnyAsyncSession, AnySession
 from sqlqueue._model.telemetry.event_bus import Listeners
+lazy from sqlqueue._model.runs.output import Output
 
 from .after_commit import LocalWakeups
 from .late_pushes import refuse_if_ended
@@ -55,6 +56,11 @@ class Interceptor(Protocol):
         """
 
     def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool: ...
+
+    def output_of(self, id: int, /) -> list[Output] | None:
+        """
+        Return a job's whole output, or None if the database has to be asked.
+        """
 
 
 class Router:

@@ -11,6 +11,7 @@ from sqlqueue._admin.controls import Controls
 from sqlqueue._admin.failed.changed_retries import ChangedRetries
 from sqlqueue._admin.failed.failed_jobs import FailedJobs
 from sqlqueue._admin.finished_jobs import FinishedJobs
+from sqlqueue._admin.output.following import Followers
 from sqlqueue._admin.reports import Reports
 from sqlqueue._admin.results import Results
 from sqlqueue._consumer.deliveries import Deliveries
@@ -44,6 +45,7 @@ class AdminParts:
         self.failed: FailedJobs = FailedJobs(database, self.changed_retries)
         self.finished: FinishedJobs = FinishedJobs(self.reports)
         self.results: Results = Results(database, registry)
+        self.output: Followers = Followers(database)
         self.batches: Batches = Batches(database, pusher, self.results)
         self.schedules: Schedules = Schedules(database, registry, pusher, declared)
 

@@ -17,6 +17,7 @@ from sqlqueue._model.jobs.job import BoundJob, Job, Pushed
 from sqlqueue._model.jobs.options import NO_PUSH_OPTIONS, PushOptions
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
+from sqlqueue._model.runs.output import VALUE, Group, Output, encode_value, items_in, line_of
 from sqlqueue._model.text.wording import type_name
 from sqlqueue._producer.after_commit import OpenTransaction, follow_transaction
 from sqlqueue._queue import Queue, parts_of
@@ -82,6 +83,8 @@ class Pushes(Recorded[PushedJob]):
         """The values that `queue.signal` has accepted, by their keys."""
         self.posts: dict[str, list[Any]] = {}
         """The values that `queue.post` has added, by the keys of their mailboxes."""
+        self.output: dict[int, list[Any]] = {}
+        """Put values here, by job id, for `queue.follow` to yield."""
         self._guard = threading.Lock()
         self._keys: dict[tuple[str | None, str], int] = {}
         """The ids of unique jobs, by shard and key."""
@@ -161,6 +164,14 @@ class Pushes(Recorded[PushedJob]):
         with self._guard:
             self.posts.setdefault(key, []).append(value)
 
+    def output_of(self, id: int, /) -> list[Output]:
+        """
+        Answer `queue.follow`. The queue calls this.
+        """
+        lines = [line_of(VALUE, None, encode_value(value)) for value in self.output.get(id, ())]
+        groups = [Group(position, line, is_sensitive=False) for position, line in enumerate(lines, 1)]
+        return list(items_in(groups, logs=False))
+
     def set_schedule(self, schedule: Schedule, /) -> None:
         """
         Record `queue.schedules.set`. The queue calls this.
@@ -222,6 +233,7 @@ class Pushes(Recorded[PushedJob]):
             self.deleted.clear()
             self.signals.clear()
             self.posts.clear()
+            self.output.clear()
             self.schedules.clear()
             self.deleted_schedules.clear()
             self._keys.clear()

@@ -13,6 +13,7 @@ from sqlqueue._model.deliveries.outcomes import Status
 from sqlqueue._model.jobs.options import Key
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.runs.held_job import HeldJob
+from sqlqueue._model.runs.output import Output
 from sqlqueue._model.text.failure import Reason
 from sqlqueue._model.text.wording import plain_number
 from sqlqueue.errors import SqlQueueError
@@ -150,6 +151,8 @@ class JobRun:
     result: Any = field(default=None, repr=False, hash=False)
     """What `Queue.result` would return. None unless the job is done and its result is kept."""
     shard: str | None = field(default=None, repr=False)
+    output: Sequence[Output] = field(default=(), repr=False, compare=False)
+    """What this run has added to the job's output, log records included."""
 
     def __str__(self) -> str:
         note = f" ({self.note})" if self.note else ""

@@ -164,4 +164,5 @@ class SteppedWorker:
             note,
             error,
             result=result,
+            output=self.host.take_output(job),
         )

@@ -6,6 +6,7 @@ Each database has a class of its own for the rest.
 
 import inspect
 import socket
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -268,6 +269,18 @@ class Database(ABC):
             force: also behind what looks like a pooler.
         """
         return None
+
+    def announce_output(self, connection: sa.Connection, tables: Tables, job_ids: Sequence[int]) -> None:  # noqa: B027
+        """
+        At the commit, tell the followers of these jobs that there is new output, if the database can.
+        """
+
+    def listen_for_output(  # noqa: B027
+        self, engine: Engine, tables: Tables, hear: Callable[[Collection[int]], object], stop: threading.Event
+    ) -> None:
+        """
+        Call `hear` with the announced jobs until `stop` is set. Returns at once if nothing can be heard.
+        """
 
     # --- connections of the application -------------------------------------------------------------------------------
 

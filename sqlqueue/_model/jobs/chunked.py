@@ -26,6 +26,7 @@ REFUSED = {
     "limit": "it counts single jobs",
     "limit_key": "it counts single jobs",
     "middleware": "it would see only the first job of each chunk",
+    "keep_log": "a log record belongs to no single job of a chunk",
     "isolated": "chunks run in the worker's process",
 }
 

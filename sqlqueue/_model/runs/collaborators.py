@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol
 
 from .steps import StepRunner
+lazy from .run_output import RunOutput
 
 __all__ = ["BlockingCaller", "EnqueueSessions", "RunTransaction", "StepSource", "TimeoutWatch"]
 
@@ -33,11 +34,12 @@ class BlockingCaller(Protocol):
 
 class StepSource(Protocol):
     """
-    Supports the steps and checkpoints of a run, and a task's coroutine. `HandlerCall` documents the members.
+    Supports the steps, checkpoints and output of a run, and a task's coroutine. `HandlerCall` documents the members.
     """
 
     def has_uncommitted_writes(self) -> bool: ...
     def step_runner(self) -> StepRunner: ...
+    def open_output(self) -> RunOutput: ...
     def await_returned[T](
         self, returned: Coroutine[Any, Any, T], drive: Callable[[Coroutine[Any, Any, T]], Awaitable[T]], /
     ) -> T: ...

@@ -1,0 +1,3 @@
+"""
+The table of the jobs' output: emitted values, restarts and log records.
+"""
