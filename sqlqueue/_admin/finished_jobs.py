@@ -43,7 +43,7 @@ class FinishedJobs:
     - `state`: `"done"`, `"discarded"` or `"skipped"`.
     - `since`, `before`: when the job finished, as datetimes with a time zone.
     - `arguments`: values by name. A name may also be that of a field inside an argument, and a value may be an item of
-      a list.
+      a list. For a registered job, an argument that was left out counts as its default.
     - `before_id`: only lower ids. Pass the last id of one page to get the next.
     """
 

@@ -24,6 +24,7 @@ from sqlqueue._admin.jobs.display import (
     waits_for_ever,
 )
 from sqlqueue._admin.jobs.error_lines import format_message
+from sqlqueue._admin.jobs.headers import header_filter
 from sqlqueue._model.text.public_names import with_public_names
 from sqlqueue._model.text.wording import plural
 from sqlqueue._schedules.rules import format_in_zone
@@ -70,6 +71,7 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "as_json": partial(json.dumps, indent=2, ensure_ascii=False),
     "dotted": _dotted,
     "exact": _exact,
+    "header_filter": header_filter,
     "public_names": lambda text: with_public_names(str(text)),
     "plural": plural,
     "arguments": format_arguments,

@@ -39,7 +39,7 @@ def _total(rows: list[dict[str, Any]]) -> dict[str, Any]:
 
 def _search(view: View) -> Rendering:
     # Drop the other parameters, because ids differ between shards.
-    view.parameters = {name: view.parameters[name] for name in ("q", "state") if name in view.parameters}
+    view.parameters = {name: view.parameters[name] for name in ("q", "header", "state") if name in view.parameters}
     wanted = view.filter()
     found, errors = _ask(view, lambda shard: list_jobs(shard, wanted, MATCHES_PER_SHARD), SEARCH_TIME_LIMIT)
     return "shard_search.html", {"title": "Jobs of all shards", "found": found, "errors": errors}

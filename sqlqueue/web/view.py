@@ -8,6 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from sqlqueue._admin.jobs.headers import parse_headers
 from sqlqueue._admin.jobs.job_filter import MAX_ID, JobFilter
 from sqlqueue._admin.jobs.search import Search
 from sqlqueue._admin.jobs.search_terms import check_search_text, parse_search
@@ -39,6 +40,7 @@ FILTER_FIELDS = (
     "name_part",
     "key",
     "fair_by",
+    "header",
     "batch",
     "since",
     "before",
@@ -140,6 +142,8 @@ class View:
         }
         if "exact" in given:  # a group of failed jobs, which may have no error class
             values.setdefault("error_class", "")
+        if "header" in given:
+            values["headers"] = parse_headers([given["header"]])
         if "key" in given:
             key = check_search_text(given["key"], "key")
             values["key"] = key if "name" in given else Key(key)

@@ -142,3 +142,8 @@ def test_the_oldest_due_time_is_shown_for_each_queue_and_shard_and_in_total(open
         push(shard, queue=queue, available_at=datetime.now(UTC) - timedelta(hours=hours))
     ages = re.findall(r'data-label="Oldest due">([^<]*)', open_dashboard().get("/admin/").text)
     assert [age.strip() for age in ages] == ["3 h", "7 h", "7 h", "3 h", "5 h", "–", "7 h"]
+
+
+def test_a_header_is_searched_on_every_shard(open_dashboard, push):
+    eu, _, us = (push(shard, headers={"request": id}) for shard, id in (("eu", "r-1"), ("us", "r-2"), ("us", "r-1")))
+    assert listed(open_dashboard().get("/admin/jobs", params={"header": "request=r-1"})) == [("eu", eu), ("us", us)]

@@ -316,3 +316,11 @@ def test_the_id_of_a_chain_finds_the_link_that_holds_it_up(shop, celery, databas
     shop.drain()
     assert found(shop, result.id) == [("failed", result.parent.id)]
     assert done("jobs", "list", result.id, "--url", database.url).endswith("later task\n")
+
+
+def test_a_default_counts_only_beyond_the_positional_arguments_of_a_sender_without_the_code(queue, make_app):
+    attach(app := make_app(), queue)
+    old, _ = (app.send_task("deliver", arguments).id for arguments in ([7], [7, 2]))
+    app.task(name="deliver")(lambda order, version=1: None)
+    app.finalize()
+    assert found(queue, "version=1") == [("pending", old)]

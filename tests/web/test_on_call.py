@@ -15,7 +15,7 @@ from playwright.sync_api import Page, expect
 from sqlalchemy import Engine
 
 from sqlqueue import Fixed, JobContext, Queue, batch
-from tests.support.cli import done
+from tests.support.cli import done, run
 from tests.support.large_tables import fill
 from tests.support.servers import Database
 from tests.support.workers import push, work_off, work_off_in_threads
@@ -101,7 +101,7 @@ def ask_on_the_command_line(url: str, shop: SimpleNamespace) -> None:
     def ask(command: str) -> str:
         return done(*command.split(), "--url", url)
 
-    (line,) = ask("jobs list order_id=4711 --since 1h").splitlines()[1:]
+    (line,) = run("jobs", "list", "order_id=4711", "--since", "1h", "--url", url).stdout.splitlines()[1:]
     assert re.fullmatch(rf" *{shop.mail} +default +shop.send_receipt +done +4 of 5 +\S+ m?s +\d+ \w+ ago +order_id=4711", line)
     assert re.search(
         r'(?s)result +"accepted".*problem 1.*problem 2.*attempt 3 failed on .*problem 3.*4 done after .* in 4 runs',

@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 import sqlalchemy as sa
@@ -25,7 +25,16 @@ from sqlqueue._model.jobs.task_ids import job_id_in
 from sqlqueue._model.text.wording import type_name
 from sqlqueue.errors import ArgumentError, OptionError
 
-__all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
+__all__ = [
+    "MAX_REPEATED",
+    "MAX_TERMS",
+    "Term",
+    "argument_terms",
+    "check_search_text",
+    "has_text",
+    "name_contains",
+    "parse_search",
+]
 
 MAX_LENGTH = 500
 MAX_TERMS = 10
@@ -55,6 +64,8 @@ class Term:
     """The whole term as it was typed, without quotes."""
     receivers: frozenset[int] = frozenset()
     """The jobs that wait for a signal or mailbox whose key is `text`. A search looks them up first."""
+    defaults: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """The names of the jobs whose default for a parameter matches, by that parameter. Likewise looked up first."""
 
     @property
     def id(self) -> int | None:
@@ -84,15 +95,17 @@ class Term:
         if self.word is not None:
             options.append(name_contains(table, self.word))
         if self.task_id != self.word:  # otherwise the first option covers it
-            options.append(_has(table.c.payload, json.dumps(self.task_id)))
+            options.append(has_text(table.c.payload, json.dumps(self.task_id)))
         if self.text is not None:
             options.append(table.c.ordered_by == stored_order(self.text))
         if self.job_ids:
             options.append(table.c.id.in_(sorted(self.job_ids)))
+        for parameter, names in self.defaults.items():
+            options.append(table.c.name.in_(names) & _may_lack(table.c.payload, parameter))
         return sa.or_(*options)
 
     def _in_payload(self, payload: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
-        has = partial(_has, payload)
+        has = partial(has_text, payload)
         key = [] if self.key is None else [sa.or_(has(json.dumps(self.key)), *_unescaped(payload, [self.key]))]
         if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
             return sa.and_(sa.true(), *key)
@@ -142,6 +155,11 @@ class Term:
         )
 
 
+def _may_lack(payload: sa.ColumnElement[str], parameter: str) -> sa.ColumnElement[bool]:
+    has_inner_object = payload.like("%{%{%")  # which may have a field of that name
+    return sa.not_(contains_utf8(payload, f"{json.dumps(parameter)}:")) | has_inner_object
+
+
 def _unescaped(payload: sa.ColumnElement[str], values: Iterable[JSON]) -> list[sa.ColumnElement[bool]]:
     """
     Conditions that find non-ASCII strings unescaped. A push escapes them, but a trigger or another language does not.
@@ -150,8 +168,11 @@ def _unescaped(payload: sa.ColumnElement[str], values: Iterable[JSON]) -> list[s
     return [contains_utf8(payload, json.dumps(string, ensure_ascii=False)) for string in strings]
 
 
-def _has(payload: sa.ColumnElement[str], text: str) -> sa.ColumnElement[bool]:
-    return payload.like("%" + re.sub(r"[%_/]", r"/\g<0>", text[:MAX_PATTERN]) + "%", escape="/")
+def has_text(column: sa.ColumnElement[str], text: str) -> sa.ColumnElement[bool]:
+    """
+    SQL that is true if a column contains an ASCII text. It may ignore the letter case, and the end of a long text.
+    """
+    return column.like("%" + re.sub(r"[%_/]", r"/\g<0>", text[:MAX_PATTERN]) + "%", escape="/")
 
 
 def name_contains(table: sa.Table, part: str) -> sa.ColumnElement[bool]:
