@@ -12,7 +12,8 @@ from datetime import UTC, datetime
 from typing import Any, Literal, NamedTuple
 
 from sqlqueue._model.arguments.models import write_with_models
-from sqlqueue._model.arguments.serialization import HIDDEN, TYPED_PREFIX, read_value, write_value
+from sqlqueue._model.arguments.serialization import HIDDEN, read_value, write_value
+from sqlqueue._model.arguments.sizes import SizeGuard
 from sqlqueue.errors import ArgumentError
 
 __all__ = [
@@ -73,6 +74,13 @@ class Group(NamedTuple):
     is_sensitive: bool
 
 
+def _as_json(value: object) -> Any:
+    return read_value(write_with_models(value, "value", MAX_VALUE_BYTES, with_enums=True), "value", as_json=True)
+
+
+_ENCODER = json.JSONEncoder(separators=(",", ":"), allow_nan=False, default=_as_json)
+
+
 def encode_value(value: object) -> str:
     """
     Serialize an emitted value as plain JSON.
@@ -80,12 +88,14 @@ def encode_value(value: object) -> str:
     Raises:
         ArgumentError: it cannot be serialized, or is too large.
     """
-    if type(value) is str:
-        text = write_value(value)
-    else:
-        text = write_with_models(value, "value", MAX_VALUE_BYTES, with_enums=True)
-        if text.startswith(TYPED_PREFIX):  # followers pass values on as JSON
-            text = write_value(read_value(text, "value", as_json=True))
+    if type(value) is not str:
+        SizeGuard(MAX_VALUE_BYTES).check(value, "value")
+    try:
+        text = _ENCODER.encode(value)
+    except ArgumentError:
+        raise
+    except (TypeError, ValueError) as error:  # NaN, or a key such as a tuple
+        raise ArgumentError(f"value is not JSON serializable: {error}") from None
     if len(text) > MAX_VALUE_BYTES:
         raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_VALUE_BYTES:,}")
     return text

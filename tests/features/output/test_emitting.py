@@ -57,6 +57,7 @@ def test_values_come_in_order_with_their_steps(shop):
         assert list(shop.follow(id, after=item.position)) == items[number:]
 
 
+@pytest.mark.integration
 def test_a_job_can_have_100_000_values_and_a_follower_can_resume_anywhere(shop):
     id = start(shop, lambda context: context.step("s" * 200, lambda: any(map(context.emit, range(100_000)))))
     work_off_in_threads(shop)
@@ -69,7 +70,7 @@ def test_a_job_can_have_100_000_values_and_a_follower_can_resume_anywhere(shop):
     [
         ('a "line"\nand \x00 ü 🙂 \ud83d %s :name \\', 'a "line"\nand \x00 ü 🙂 \ud83d %s :name \\'),
         (None, None),
-        ((1, 2.5), [1, 2.5]),
+        ({7: (1, 2.5)}, {"7": [1, 2.5]}),
         ({"price": Decimal("1.50"), "day": date(2027, 1, 2)}, {"price": "1.50", "day": "2027-01-02"}),
         (Token(text="hi", day=date(2027, 1, 2)), {"text": "hi", "day": "2027-01-02"}),
         (Mood.GLAD, "glad"),
@@ -84,8 +85,14 @@ def test_a_follower_gets_plain_json_values(shop, value, seen):
 
 @pytest.mark.parametrize(
     ("value", "message"),
-    [(object(), "not JSON serializable"), ("x" * 300_000, "at most 262,144"), (Login("hunter2"), "Sensitive")],
-    ids=["object", "large", "secret"],
+    [
+        (object(), "not JSON serializable"),
+        (float("nan"), "not JSON serializable"),
+        ("x" * 300_000, "at most 262,144"),
+        ([["x" * 1000] * 1000] * 1000, "262,144"),
+        (Login("hunter2"), "Sensitive"),
+    ],
+    ids=["object", "nan", "large", "shared", "secret"],
 )
 def test_a_value_that_cannot_be_stored_is_refused_also_in_a_direct_call(value, message):
     context = JobContext(id=1, name="answer", queue="default", attempt=1, max_attempts=1)
@@ -95,6 +102,7 @@ def test_a_value_that_cannot_be_stored_is_refused_also_in_a_direct_call(value, m
 
 
 @pytest.mark.integration
+@pytest.mark.any_database
 def test_a_job_that_emits_too_much_is_told_at_once_and_restarted_values_do_not_count(shop):
     emitted = []
 
