@@ -104,6 +104,7 @@ nav:
           - reference/edge-cases/middleware.md
           - reference/edge-cases/workflows.md
           - reference/edge-cases/steps.md
+          - reference/edge-cases/output.md
           - reference/edge-cases/schedules.md
           - reference/edge-cases/encryption.md
           - reference/edge-cases/relay.md

@@ -90,7 +90,7 @@ PAGES = {
         queue_methods("on off"),
         "## Reports and results",
         "[Reports](reports.md) describes the classes that these methods return.",
-        queue_methods("stats stats_async get get_async lookup lookup_async result result_async job_stats arguments"),
+        queue_methods("stats stats_async get get_async lookup lookup_async result result_async follow follow_async job_stats arguments"),
         queue_methods("find search search_async untaken_signals workers pending size wait_empty"),
         "## Controlling jobs and workers",
         queue_methods("clear pause resume paused cancel cancel_async run_now restart_workers last_restart"),
@@ -135,7 +135,7 @@ PAGES = {
     "reports": [
         "# Reports",
         "The return types of `queue.stats()`, `queue.lookup()` and the [other queries](queue.md#reports-and-results).",
-        *entries("QueueStats JobInfo JobRecord AttemptError StepInfo SignalInfo JobStats Progress"),
+        *entries("QueueStats JobInfo JobRecord AttemptError StepInfo Output SignalInfo JobStats Progress"),
         *entries("WorkerInfo BatchInfo ScheduleInfo FailedJob FailedGroup Reason"),
         "[Troubleshooting](../operations/troubleshooting.md) explains each reason.",
     ],
