@@ -78,6 +78,7 @@ PATTERNS = [
     Pattern("caught_error", "steps", "guides/steps.md#sleep-or-poll", EXACTLY_ONCE),
     Pattern("children", "steps", "guides/steps.md#wait-for-child-jobs", EXACTLY_ONCE),
     Pattern("steps_at_once", "asynchronous", "guides/steps.md#run-steps-at-once", AT_LEAST_ONCE),
+    Pattern("streamed", "steps", "guides/agents.md", EXACTLY_ONCE),
     Pattern("fastapi", "with_fastapi", "recipes/fastapi.md", EXACTLY_ONCE),
     Pattern("flask", "with_flask", "recipes/flask.md", ALL_OR_NOTHING),
     Pattern("pyramid", "with_pyramid", "recipes/pyramid.md", ALL_OR_NOTHING),

@@ -74,7 +74,7 @@ def last_positions(connection: sa.Connection, tables: Tables, job_ids: Collectio
     The last position of each of these jobs that is still queued, or 0.
     """
     rows = read_by_keys(connection, _last_positions(tables, database_of(connection.dialect)), job_ids)
-    return {row[0]: row[1] or 0 for row in rows}
+    return {row.id: row.position or 0 for row in rows}
 
 
 def read_pages(connection: sa.Connection, tables: Tables, pages: Collection[Page]) -> dict[Page, list[Group]]:
@@ -112,7 +112,7 @@ def _last_positions(tables: Tables, database: Database) -> Query:
     output = tables.output.c
     last = sa.select(output.position).where(output.job_id == jobs.id).order_by(output.position.desc()).limit(1)
     # The rows under the id of an unmarked job are an earlier job's.
-    own = sa.case((jobs.headers.like(f'%"{OUTPUT.name}":%'), last.scalar_subquery()))
+    own = sa.case((jobs.headers.like(f'%"{OUTPUT.name}":%'), last.scalar_subquery())).label("position")
     return by_primary_key(sa.select(jobs.id, own).where(database.among(jobs.id)), tables.jobs)
 
 

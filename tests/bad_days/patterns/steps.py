@@ -2,12 +2,14 @@
 Handlers with steps.
 """
 
+from contextlib import suppress
+
 import sqlalchemy as sa
-from ledger import PARTS, Entry, note, send, url, write
+from ledger import PARTS, Entry, note, reach, send, url, write
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
-from sqlqueue import Exponential, Fail, JobContext, Queue
+from sqlqueue import Exponential, Fail, JobContext, JobNotFinished, Queue
 
 queue = Queue(sa.create_engine(url()))
 
@@ -22,6 +24,24 @@ def steps(context: JobContext, order: int) -> None:
 def steps_with_sessions(context: JobContext, order: int) -> None:
     for part in PARTS:
         context.step(f"write {part}", write, order, part)
+
+
+@queue.job
+def streamed(context: JobContext, order: int) -> None:
+    def ask() -> None:
+        for part in PARTS:
+            context.emit(part)
+            reach(order, part)
+
+    def enter_what_a_client_shows(session: Session) -> None:
+        parts = []
+        with suppress(JobNotFinished):
+            for item in queue.follow(context.id, session=session):
+                parts = [] if item.kind == "restart" else [*parts, item.value]
+        session.add_all(Entry(order_id=order, part=part) for part in parts)
+
+    context.step("ask", ask)
+    context.step("enter", enter_what_a_client_shows)
 
 
 def book(session: Session, order: int, part: int) -> int:

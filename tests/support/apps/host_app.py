@@ -280,3 +280,19 @@ def with_dates(context: JobContext) -> None:
     context.sleep("time left", moment - datetime.now(UTC))
     context.sleep("date", moment + timedelta(days=1, seconds=0.3))
     note("in time", datetime.now(UTC) > moment + timedelta(seconds=0.299))
+
+
+def answer(context: JobContext) -> None:
+    def ask() -> None:
+        context.emit("Hel")
+        logging.getLogger("shop").warning("halfway")
+        note("answer")
+        await_file("go")
+        context.emit("lo")
+
+    context.emit("asking")
+    context.step("ask", ask)
+
+
+queue.job(name="answer", keep_log=True)(answer)
+queue.job(name="answer_isolated", keep_log=True, isolated=True)(answer)
