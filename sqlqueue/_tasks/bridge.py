@@ -195,7 +195,7 @@ class Bridge:
         job = self.bind(name, task._replace(message={**(task.message or {}), "attempt": row.attempt}), given, usual)
         kept = None if run.has_time_to_live else row.deadline
         deadline = job.options.deadline if isinstance(job.options.deadline, datetime) else kept
-        rewrite = Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline, job.options.timeout)
+        rewrite = Rewrite(job.payload, str(job.options.queue), job.options.priority, deadline, job.options.timeout)
         run.resent = Resent(given.get("delay") or 0.0, rewrite)
 
     def send(self, job: BoundJob, patience: float = 0.0) -> None:

@@ -85,7 +85,7 @@ class JobInfo:
     """The worker that has it, or had it last."""
     last_error: str | None
     progress: Progress | None
-    """What its handler has reported with `context.progress`."""
+    """What its handler has reported with `context.progress`. Otherwise, in a join, how many children have ended."""
     headers: Mapping[str, str] = field(repr=False)
     followed_by: tuple[str, ...]
     """The names of the jobs that follow in its chain."""

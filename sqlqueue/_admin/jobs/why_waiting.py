@@ -2,18 +2,21 @@
 Why a queued job is not running: in full for one job, and in a few words for lists.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import sqlalchemy as sa
 
+from sqlqueue._admin.batch_queries import list_batches
 from sqlqueue._admin.workers.worker_rows import describe_unserved, unserved_queues
+from sqlqueue._database import in_groups
 from sqlqueue._database.controls import list_controls, paused_queues
 from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import SUSPENSIONS, Reservation, wait_reason
 from sqlqueue._features.waiting.gates import find_blockers, name_of_gate
 from sqlqueue._features.workflows.nesting import stopped_batches
 from sqlqueue._model.arguments.serialization import HIDDEN
+from sqlqueue._model.runs.held_job import Progress
 
 from .display import describe_wait, subject_of
 from .records import JobRecord
@@ -73,15 +76,36 @@ def with_waits(
     connection: sa.Connection, tables: Tables, rows: Sequence[sa.RowMapping], jobs: Sequence[JobRecord]
 ) -> list[JobRecord]:
     """
-    Add to each record what its job waits for. That takes one query if any job is suspended.
+    Add to each record what its job waits for. That takes one query if any job is suspended, and one more for joins.
     """
     pairs = [(job, Reservation.of(row).holder) for job, row in zip(jobs, rows, strict=True)]
     suspended = [job.id for job, holder in pairs if job.state == "delayed" and holder in SUSPENSIONS]
     waits = open_waits(connection, tables, suspended)
-    return [
-        replace(job, waits=waits.get(job.id, ()), waits_for=_name(job, holder, waits.get(job.id, ())))
-        for job, holder in pairs
-    ]
+    counted = _count_children(connection, tables, waits)
+    described = []
+    for job, holder in pairs:
+        own = waits.get(job.id, ())
+        progress = job.progress or counted.get(job.id)
+        described.append(replace(job, waits=own, waits_for=_name(job, holder, own), progress=progress))
+    return described
+
+
+def _count_children(
+    connection: sa.Connection, tables: Tables, waits: Mapping[int, Sequence[StepInfo]]
+) -> dict[int, Progress]:
+    """
+    How many children of each job's open joins have ended. Their batches count that anyway.
+    """
+    parents = {wait.batch: id for id, own in waits.items() for wait in own if wait.batch is not None}
+    if not parents:
+        return {}
+    counted: dict[int, Progress] = {}
+    for ids in in_groups([*parents]):
+        for batch in list_batches(connection, tables, tables.batches.c.id.in_(ids), limit=len(ids)):
+            earlier = counted.get(parents[batch.id], Progress(0))
+            done = earlier.done + batch.total - batch.pending
+            counted[parents[batch.id]] = Progress(done, (earlier.total or 0) + batch.total, "children ended")
+    return counted
 
 
 def _name(job: JobRecord, holder: str | None, waits: Sequence[StepInfo]) -> str | None:

@@ -8,6 +8,7 @@ Runs the steps and waits of a handler.
     history.py          the stored steps, and the fenced writes of new ones; recorder.py groups those of several jobs
     calls.py            calls the function of a step, in its transaction; retries.py counts its failures
     waits.py            sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run
+    inheritance.py      what children take over from their parent
     results.py          a step's result as JSON
     errors.py           which errors are stored, and when they end the job; stored_errors.py has their format
     origins.py          which step has failed the run, and its traceback without our frames

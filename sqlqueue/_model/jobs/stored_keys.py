@@ -11,6 +11,7 @@ from .options import Key, check_text
 
 __all__ = [
     "Spellings",
+    "StoredKey",
     "fair_key_in",
     "fair_prefix",
     "former_once_key",
@@ -32,6 +33,14 @@ class Spellings(NamedTuple):
     """If one of these is taken, it is used instead, and no other is locked."""
     rechecked: Sequence[str] = ()
     """These are read after the locks were found free, since another push may have taken one by then."""
+
+
+class StoredKey(str):
+    """
+    A fair key that was read from a row. It may be a digest, which must not be hashed again.
+    """
+
+    __slots__ = ()
 
 
 def stored_key(unique: str | Key, name: str) -> str:
@@ -73,7 +82,7 @@ def stored_fair_key(queue: object, priority: object, fair_by: str) -> str:
     The lane is part of the value, so statements need no condition on the queue, for which a planner might read the
     whole lane instead.
     """
-    return f"{fair_prefix(queue, priority)}{stored_order(fair_by)}"
+    return f"{fair_prefix(queue, priority)}{fair_by if type(fair_by) is StoredKey else stored_order(fair_by)}"
 
 
 def fair_key_in(stored: object) -> str | None:
