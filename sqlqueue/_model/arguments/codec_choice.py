@@ -30,6 +30,7 @@ from typing import (
 from .annotations import UnsupportedAnnotation, alias_value, evaluate, is_alias, is_event_class, is_typed_dict, parts_of
 from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
 from .json_codecs import JSON, JSON_TYPES, STR_CODEC, Codec, dict_codec, scalar_codec, sequence_codec, union_codec
+from .round_trips import has_own_constructor
 from .untyped import UNTYPED_CODEC, UNTYPED_KEY_CODEC
 
 __all__ = ["LISTS", "MAPPINGS", "codec_for", "is_untyped"]
@@ -180,9 +181,14 @@ def _read_form(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:  # 
 def _read_annotated(annotation: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
     """
     The codec for `Annotated[T, …]`. pydantic's metadata counts only if T has no codec, so stored forms do not change.
+
+    The exception is the discriminator of a union that pydantic restores anyway.
     """
     inner, *marks = typing.get_args(annotation)
+    discriminator = next(filter(None, (getattr(mark, "discriminator", None) for mark in marks)), None)
     try:
+        if discriminator is not None and typing.get_origin(inner) is Union:
+            return _read_form(inner, of, partial(by_pydantic, discriminator=discriminator))  # type: ignore[call-arg]
         return of(inner)
     except UnsupportedAnnotation:
         if not any(hasattr(mark, "__get_pydantic_core_schema__") for mark in marks):
@@ -212,8 +218,8 @@ def _read_class(kind: Any, of: CodecOf, by_pydantic: CodecOf) -> Codec:
     if issubclass(kind, Enum):
         return enum_codec(kind)
     is_dataclass = dataclasses.is_dataclass(kind)
-    if not is_dataclass and not is_typed_dict(kind):
-        return by_pydantic(kind)
+    if has_own_constructor(kind) or not (is_dataclass or is_typed_dict(kind)):
+        return by_pydantic(kind)  # it sets the fields of a dataclass without calling the constructor
     hints = typing.get_type_hints(kind, include_extras=True)
     if is_dataclass:
         parameters = inspect.signature(kind).parameters

@@ -9,7 +9,7 @@ from typing import Any
 
 from .annotations import is_typed_dict, parts_of
 
-__all__ = ["describe_changed", "describe_invalid", "describe_lost", "lost_fields"]
+__all__ = ["describe_changed", "describe_invalid", "describe_lost", "lost_fields", "pair_parts"]
 
 MAX_FIELDS = 3
 SECRET_ADVICE = ": annotate a secret as Annotated[str, Sensitive], which can be restored"
@@ -36,7 +36,7 @@ def describe_changed(value: Any, restored: Any) -> str:
     """
     path = ""
     with suppress(Exception):  # the application's classes may raise anything
-        while (difference := next((part for part in _parts(value, restored) if part[1] != part[2]), None)) is not None:
+        while difference := next((part for part in pair_parts(value, restored) if part[1] != part[2]), None):
             step, value, restored = difference
             path += step
     advice = ""
@@ -72,12 +72,12 @@ def _own_names(kind: Any) -> list[str]:
     return list(getattr(kind, "model_fields", ()))
 
 
-def _parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
+def pair_parts(value: Any, restored: Any) -> Iterator[tuple[str, Any, Any]]:
     """
     For each field or item, yield its path segment, its value, and its restored value.
     """
-    if hasattr(type(restored), "model_fields") and isinstance(value, type(restored)):
-        for name in type(restored).model_fields:
+    if (names := _own_names(type(restored))) and isinstance(value, type(restored)):
+        for name in names:
             yield f".{name}", getattr(value, name), getattr(restored, name)
     elif isinstance(value, dict) and isinstance(restored, dict):
         for index, (item, restored_item) in enumerate(zip(value.values(), restored.values(), strict=False)):
