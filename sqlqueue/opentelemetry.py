@@ -1,5 +1,5 @@
 """
-Traces for OpenTelemetry: a span for each push, and one for each run, in the trace of the push.
+Traces for OpenTelemetry: a span for each push, and in its trace one for each run and each try of a step.
 
 It needs the extra `opentelemetry`.
 """
@@ -16,10 +16,10 @@ from opentelemetry import propagate, trace
 
 from ._model.deliveries.outcomes import Discard, Release
 from ._model.jobs.headers import destination
-from ._model.runs.context import JobContext
+from ._model.runs.context import JobContext, run_of
 from ._model.runs.middleware import Around
 from ._model.telemetry.push_spans import end_with_push
-from ._model.telemetry.tracing import given_providers
+from ._model.telemetry.tracing import MarkFailed, given_providers
 from ._model.text.failure import shortened
 from ._queue import Queue, parts_of
 from ._version import __version__
@@ -29,7 +29,7 @@ __all__ = ["instrument"]
 
 def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = None) -> None:
     """
-    Trace a queue's pushes and runs. Call it once, where the queue is defined, to cover both producers and workers.
+    Trace a queue's pushes, runs and steps. Call it once, where the queue is defined, to cover producers and workers.
 
     The trace and its baggage travel in the headers of the job.
     Arguments are not recorded, nor the messages of errors if an argument is `Sensitive`.
@@ -70,11 +70,17 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
             except Release, Discard:
                 raise
             except BaseException as error:
-                if not parts_of(queue).registry.find(context.name).signature.sensitive:
-                    span.record_exception(shortened(error))
-                _mark_failed(span, error)
+                state = run_of(context)  # a step can make a run sensitive
+                is_sensitive = parts_of(queue).registry.is_sensitive(context.name) or bool(state and state.is_sensitive)
+                _mark_failed(span, error, is_sensitive)
                 raise
 
+    @contextmanager
+    def step(title: str, attributes: Mapping[str, str | int]) -> Iterator[MarkFailed]:
+        with tracer.start_as_current_span(title, attributes=attributes) as span:
+            yield partial(_mark_failed, span)
+
+    parts_of(queue).registry.step_tracers += (step,)
     parts_of(queue).registry.middleware = (Around(run), *parts_of(queue).registry.middleware)
     parts_of(queue).pusher.root.has_spans = True
     queue.headers.tracers = (*queue.headers.tracers, add_trace)
@@ -82,11 +88,13 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
 
 def _end_push(span: trace.Span, error: BaseException | None) -> None:
     if error is not None:
-        _mark_failed(span, error)  # without its message, in which the server may quote the row
+        _mark_failed(span, error, is_sensitive=True)  # the server may quote the row
     span.end()
 
 
-def _mark_failed(span: trace.Span, error: BaseException) -> None:
+def _mark_failed(span: trace.Span, error: BaseException, is_sensitive: bool) -> None:
+    if not is_sensitive:
+        span.record_exception(shortened(error))
     kind = type(error)
     span.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
     span.set_status(StatusCode.ERROR, kind.__name__)

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
-from sqlqueue._features.finished.attempts import AttemptError
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN
+from sqlqueue._model.deliveries.outcomes import AttemptError
 from sqlqueue._model.runs.steps import Kind
 
 from .records import JobRecord
@@ -64,6 +64,7 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
         events.sort(key=partial(_time_of, job.steps))
     for event in events:
         if isinstance(event, StepInfo):
+            yield from _earlier_tries(event)
             yield replace(_step_entry(event, job), step=event)
             if event.kind == Kind.STEP and event.state == "done":
                 previous = 0  # a completed step resets the attempts
@@ -128,6 +129,12 @@ def _time_of(steps: Sequence[StepInfo], event: AttemptError | StepInfo) -> datet
     return event.ended_at or max(step.ended_at or step.started_at for step in steps)
 
 
+def _earlier_tries(step: StepInfo) -> Iterator[TimelineEntry]:
+    for failure in step.errors[:-1]:  # the step's own entry has the last
+        title = f"attempt {failure.attempt} of the step «{step.name}» failed"
+        yield TimelineEntry(failure.failed_at, title, "retrying", error=failure.error)
+
+
 def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     if step.ended_at is None:
         title = describe_wait(step) if job.finished_at is None else f"was waiting for {subject_of(step)}"
@@ -136,7 +143,8 @@ def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
     if step.state == "returned":
         return TimelineEntry(step.ended_at, f"{subject_of(step)} was returned by a retry, and will be taken again")
     if step.kind == Kind.BACKOFF:
-        title = f"the step «{step.name}» {'was retried' if step.state == 'done' else 'has no retry left'}"
+        why_not = "is not retried, as its error does not match retry_on" if step.is_excluded else "has no retry left"
+        title = f"the step «{step.name}» {'was retried' if step.state == 'done' else why_not}"
         return TimelineEntry(step.ended_at, title, "retrying", error=step.error)
     took = format_duration(max((step.ended_at - step.started_at).total_seconds(), 0.0))
     success = "came" if step.kind in (Kind.SIGNAL, Kind.RECEIVE) else "ended"

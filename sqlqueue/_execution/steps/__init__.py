@@ -7,6 +7,7 @@ Runs the steps and waits of a handler.
     connection_lock.py  lets the tasks use the database one at a time
     history.py          the stored steps, and the fenced writes of new ones; recorder.py groups those of several jobs
     calls.py            calls the function of a step, in its transaction; retries.py counts its failures
+    spans.py            traces each call
     waits.py            sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run
     inheritance.py      what children take over from their parent
     results.py          a step's result as JSON

@@ -7,6 +7,7 @@ An error is stored only if the handler goes on to new work, which may compensate
 import shlex
 from collections.abc import Callable
 from contextlib import suppress
+from typing import NamedTuple
 
 from sqlqueue._model.deliveries.outcomes import Discard, Fail, Release, Retry
 from sqlqueue._model.runs.halting import halt
@@ -20,6 +21,14 @@ __all__ = ["StepErrors"]
 
 MAX_CAUSES = 20
 ADVICE_WITHOUT_NAME = "the error of a step or wait is stored: see context.retrying() and «failed retry --from-step»"
+RETRY_CHILDREN = "another attempt would get the same results: retry the failed children, and then this job"
+
+
+class _Lasting(NamedTuple):
+    error: BaseException
+    advice: str
+    has_name: bool
+    join: str | None
 
 
 class StepErrors:
@@ -36,8 +45,10 @@ class StepErrors:
         """
         self._run = run
         self._unraised: dict[str, Callable[[], object]] = {}
-        self._raised: list[Callable[[], object]] = []
-        self._lasting: list[tuple[BaseException, str]] = []
+        self._raised: list[tuple[str, Callable[[], object]]] = []
+        self._stored: set[str] = set()
+        """The steps whose caught errors this run has stored."""
+        self._lasting: list[_Lasting] = []
         self._from_steps: list[BaseException] = []
         self._clean_up: tuple[BaseException, str] | None = None
         """The last error that did not come from a step, and a new step that began while it was being handled."""
@@ -55,7 +66,7 @@ class StepErrors:
         """
         self._from_steps.append(error)
         if (store := self._unraised.pop(name, None)) is not None:
-            self._raised.append(store)
+            self._raised.append((name, store))
 
     def note_new_step(self, name: str, handled: BaseException) -> None:
         """
@@ -102,14 +113,22 @@ class StepErrors:
         Store the step errors that the handler has caught. Call it before any step that is not stored yet.
         """
         while self._raised:
-            self._raised[0]()
+            name, store = self._raised[0]
+            store()
+            self._stored.add(name)
             del self._raised[0]
 
-    def lasting(self, error: BaseException, advice: str) -> BaseException:
+    def lasting(
+        self, error: BaseException, advice: str, *, has_name: bool = True, join: str | None = None
+    ) -> BaseException:
         """
         Note an error that each further attempt would raise again, and return it.
+
+        Args:
+            has_name: the advice may quote the name of a step, which may hold an argument.
+            join: the join that has just failed with this error. The advice applies once that is stored.
         """
-        self._lasting.append((error, advice))
+        self._lasting.append(_Lasting(error, advice, has_name, join))
         return error
 
     def rewind_command(self, name: str) -> str:
@@ -123,7 +142,8 @@ class StepErrors:
         if self._lasting:
             with suppress(Exception):  # an application's exception may override any attribute
                 advice = self._advice_for(error, MAX_CAUSES)
-                return ADVICE_WITHOUT_NAME if advice and self._run.is_sensitive else advice
+                # The handler may have retried the children itself.
+                return None if advice == RETRY_CHILDREN and issubclass(type(error), Retry | Release) else advice
         return None
 
     def clear(self) -> None:
@@ -132,10 +152,13 @@ class StepErrors:
         self._clean_up = None
 
     def _advice_for(self, error: BaseException, depth: int) -> str | None:
-        for known, advice in self._lasting:
+        for known, advice, has_name, join in self._lasting:
+            is_unstored_join = join is not None and join not in self._stored
+            if known is error and is_unstored_join:
+                return RETRY_CHILDREN
             if known is error:
-                return advice
-            if isinstance(error, AttributeError) and error.obj is known:
+                return ADVICE_WITHOUT_NAME if has_name and self._run.is_sensitive else advice
+            if isinstance(error, AttributeError) and error.obj is known and join is None:
                 return (
                     "a stored error has only its message and its plain attributes: "
                     "look at the original inside the step, and raise an error of your own"

@@ -1,14 +1,14 @@
 """
 The retries of one step, from `JobContext.retrying`.
 
-A step that has failed gets a row of the kind `backoff`, with its last error and the number of its failures. That row
-is waiting until the next try is due, done from then on, and failed after the last try.
+A step that has failed gets a row of the kind `backoff`, with the errors of its tries. That row is waiting until the
+next try is due, done from then on, and failed after the last try.
 """
 
-import json
 from datetime import timedelta
 
 from sqlqueue._features.steps.records import DONE, FAILED, WAITING, Step
+from sqlqueue._features.steps.tries import Tries
 from sqlqueue._model.deliveries.outcomes import Suspension, cause_of
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.handler_run import HandlerRun
@@ -18,7 +18,7 @@ from .history import StepHistory
 from .stored_errors import store_error
 from .suspending import StillWaiting
 
-__all__ = ["StepRetries", "failures_in"]
+__all__ = ["StepRetries"]
 
 
 class StepRetries:
@@ -32,6 +32,10 @@ class StepRetries:
 
     def backoff_of(self, name: str) -> Step | None:
         return self._history.stored.get((Kind.BACKOFF, name))
+
+    def tries_of(self, name: str) -> Tries:
+        backoff = self.backoff_of(name)
+        return Tries() if backoff is None else Tries.read(backoff.error, backoff.started_at)
 
     def end_backoff(self, backoff: Step) -> None:
         """
@@ -49,9 +53,12 @@ class StepRetries:
         """
         Store that a try of a step has failed. Returns the step's backoff row.
         """
-        earlier = self.backoff_of(step.name)
-        failures = 1 if earlier is None else failures_in(earlier) + 1
-        stored = store_error(cause_of(error), is_sensitive=self._run.is_sensitive, failures=failures)
+        tries = self.tries_of(step.name)
+        failures = tries.failures + 1
+        is_excluded = not policy.covers(error)
+        is_sensitive = self._run.is_sensitive
+        details = tries.with_another(self._history.database_time(), is_excluded=is_excluded, is_sensitive=is_sensitive)
+        stored = store_error(cause_of(error), is_sensitive=is_sensitive, **details)
         backoff = Step(Kind.BACKOFF, step.name, step.started_at, FAILED, error=stored)
         if policy.allows_retry(error, failures):
             self._run.retried_error = type(cause_of(error))
@@ -59,11 +66,7 @@ class StepRetries:
             due_at = self._history.database_time() + timedelta(seconds=delay)
             backoff = backoff._replace(state=WAITING if delay else DONE, due_at=due_at)
             text = "job %d (%s): attempt %d of %d of %s raised %s, again in %.1f s"
-            which = "a step" if self._run.is_sensitive else f"the step {step.name!r}"  # a name may hold an argument
-            details = (failures, policy.max_attempts, which, type(cause_of(error)).__name__, delay)
-            log.warning(text, *self._run.held.label, *details, job=self._run.delivery)
+            which = "a step" if is_sensitive else f"the step {step.name!r}"  # a name may hold an argument
+            values = (failures, policy.max_attempts, which, type(cause_of(error)).__name__, delay)
+            log.warning(text, *self._run.held.label, *values, job=self._run.delivery)
         return self._history.record(backoff)
-
-
-def failures_in(backoff: Step) -> int:
-    return int(json.loads(str(backoff.error))["failures"])

@@ -88,7 +88,9 @@ class Waits:
         if step.has_outlasted_retry:
             self._history.begin_again(step)
         result = self._result(request, step)
-        if not is_replay and type(result) is not JoinFailed:  # which is not stored yet
+        if not is_replay and type(result) is JoinFailed:  # which is not stored yet
+            raise self._errors.lasting(result, self._advice(step), join=step.name)
+        if not is_replay:
             self._uncommitted.halt_if_stopping()
         if isinstance(result, Exception):
             raise self._errors.lasting(result, self._advice(step)) if is_replay else result

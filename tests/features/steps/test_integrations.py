@@ -5,15 +5,16 @@ Steps together with encryption, schedules, tracing and Sentry.
 from __future__ import annotations
 
 from typing import Annotated
+from unittest.mock import Mock
 
 import pytest
 
-from sqlqueue import JobContext, Queue, Sensitive
+from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Release, Sensitive
 from tests.support.encryption import key
 from tests.support.hosts import host  # noqa: F401  # a fixture
 from tests.support.internals import reencrypt_all
 from tests.support.sentry import run
-from tests.support.steps import send, start, statuses, write
+from tests.support.steps import failing, send, start, start_async, statuses, write
 
 pytestmark = pytest.mark.any_database
 
@@ -40,7 +41,8 @@ def test_a_waiting_job_goes_on_after_its_arguments_were_reencrypted(queue, datab
     assert written() == ["before", "secret 7"]
 
 
-def test_the_spans_of_a_job_that_waits_share_a_trace_and_show_no_error(shop, written):
+@pytest.fixture
+def exporter(shop):
     sdk = pytest.importorskip("opentelemetry.sdk.trace")
     from opentelemetry.sdk.trace.export import SimpleSpanProcessor
     from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -50,12 +52,98 @@ def test_the_spans_of_a_job_that_waits_share_a_trace_and_show_no_error(shop, wri
     provider, exporter = sdk.TracerProvider(), InMemorySpanExporter()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     instrument(shop, tracer_provider=provider)
+    exporter.provider = provider
+    return exporter
+
+
+def step_spans(exporter):
+    return [span for span in exporter.get_finished_spans() if span.name.startswith("step")]
+
+
+def test_the_spans_of_a_job_that_waits_share_a_trace_and_show_no_error(shop, written, exporter):
     child = shop.job(name="child")(echo)
     start(shop, lambda context: (context.step("bill", write, "bill"), context.join("all", [child.bind("a")])))
     assert (statuses(shop.drain())[-1], written()) == ("done", ["bill"])
     spans = exporter.get_finished_spans()
-    assert sum(span.attributes["messaging.operation.name"] == "run" for span in spans) == 3
+    assert sum(span.name.startswith("run") for span in spans) == 3
+    by_name = {span.name: span for span in spans}
+    assert by_name["run child"].parent.span_id == by_name["push child"].context.span_id
     assert (len({span.context.trace_id for span in spans}), all(span.status.is_ok for span in spans)) == (1, True)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_try_of_a_step_has_a_span_and_a_replay_has_none(shop, exporter, is_async):
+    upload = failing(2)
+
+    def call() -> str:
+        exporter.provider.get_tracer("app").start_span("request").end()
+        return upload()
+
+    def flow(context):
+        retrying = context.retrying(backoff=Fixed(0))
+        return (retrying.step_async if is_async else retrying.step)("upload", call)
+
+    (start_async if is_async else start)(shop, flow)
+    assert statuses(shop.drain(stopping=True))[-1] == "done"
+    tries = step_spans(exporter)
+    found = [(span.name, span.attributes["sqlqueue.step.attempt"], span.attributes.get("error.type"), len(span.events)) for span in tries]
+    assert found == [("step upload", 1, "ConnectionError", 1), ("step upload", 2, "ConnectionError", 1), ("step upload", 3, None, 0)]
+    names = {span.context.span_id: span.name for span in exporter.get_finished_spans()}
+    nesting = {(span.name, names[span.parent.span_id]) for span in exporter.get_finished_spans() if span.parent}
+    assert nesting == {("request", "step upload"), ("step upload", "run flow"), ("run flow", "push flow")}
+
+
+@pytest.mark.parametrize(("error", "is_ok"), [(Release(60), True), (Discard(), True), (Fail("no"), False)])
+def test_a_step_that_releases_or_discards_its_job_has_no_error_in_its_span(shop, exporter, error, is_ok):
+    start(shop, lambda context: context.step("call", Mock(side_effect=error)))
+    shop.drain()
+    assert [span.status.is_ok for span in step_spans(exporter)] == [is_ok]
+
+
+def test_no_span_has_the_secret_of_a_step(shop, exporter):
+    def charge(card: Annotated[str, Sensitive]) -> None:
+        raise ValueError(card)
+
+    card = "HUNTER2".lower()
+    start(shop, lambda context: context.step(f"charge {card}", charge, card), max_attempts=1)
+    shop.drain()
+    assert [span.attributes["error.type"] for span in step_spans(exporter)] == ["ValueError"]
+    assert not any(card in span.to_json() for span in exporter.get_finished_spans())
+
+
+def test_a_broken_span_processor_does_not_fail_a_step(shop, exporter):
+    from opentelemetry.sdk.trace import SpanProcessor
+
+    class Broken(SpanProcessor):
+        def on_start(self, span, parent_context=None):
+            assert span.name != "step first"
+
+        def on_end(self, span):
+            assert span.name != "step second"
+
+    exporter.provider.add_span_processor(Broken())
+    start(shop, lambda context: [context.step(name, str) for name in ("first", "second")])
+    assert statuses(shop.drain()) == ["done"]
+
+
+def test_sentry_gets_a_span_for_each_try_of_a_step(host):  # noqa: F811
+    program = """
+        from sqlqueue import Fixed, JobContext, Queue
+        from tests.support.steps import failing
+
+        queue = Queue(os.environ["SQLQUEUE_URL"])
+
+        @queue.job(name="flow")
+        def flow(context: JobContext) -> None:
+            context.retrying(backoff=Fixed(0)).step("upload", failing(1))
+
+        flow.enqueue_now()
+        Worker(queue, stop_when_empty=True, concurrency=1).run()
+    """
+    sent = run(host, program)
+    (transaction,) = [span["span_id"] for span in sent.transactions if span["name"] == "flow"]
+    found = [(span["status"], span["parent_span_id"]) for span in sent.spans if span["name"] == "step upload"]
+    assert (found, sent.events) == ([("error", transaction), ("ok", transaction)], [])
 
 
 def test_a_schedule_without_overlap_skips_the_times_at_which_its_job_waits(shop, clock, written):

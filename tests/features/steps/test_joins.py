@@ -13,7 +13,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Discard, Fail, JobContext, JoinFailed, JoinTimeout, OptionError, Sensitive, chain
+from sqlqueue import Discard, Fail, JobContext, JoinFailed, JoinTimeout, OptionError, Retry, Sensitive, chain
 from sqlqueue.events import JobCommitted, JobPushed, JobPushing
 from tests.support.internals import shorten_lock_waits, tables_of
 from tests.support.rows import lock_of
@@ -308,3 +308,55 @@ def test_the_last_child_waits_for_the_lock_on_its_parent_and_wakes_it(shop, engi
     assert shop.lookup(id).state == "pending"
     shop.drain()
     assert seen == [[1]]
+
+
+@pytest.fixture
+def doomed(shop, quote):
+    """Pushes a parent with five attempts, whose child fails. `handle` gets its context and the error."""
+
+    def push(handle):
+        def flow(context):
+            try:
+                return context.join("quotes", [quote.bind("fails")])
+            except JoinFailed as error:
+                handle(context, error)
+                raise
+
+        return start(shop, flow, keep=60)
+
+    return push
+
+
+def wrap(context, error):
+    raise RuntimeError("no quote") from error
+
+
+@any_database
+@pytest.mark.parametrize("handle", [lambda context, error: None, wrap])
+def test_a_parent_fails_at_once_for_its_child_and_is_retried_after_it(shop, quote, doomed, handle):
+    id = doomed(handle)
+    assert statuses(shop.drain()) == ["released", "failed", "failed"]
+    assert "retry the failed children, and then this job" in shop.lookup(id).last_error
+    quote.repaired["fails"] = "5"
+    for name in ("quote", "flow"):
+        shop.failed.retry(name=name)
+        assert statuses(shop.drain()) == ["done"]
+
+
+@any_database
+def test_a_parent_that_has_compensated_for_its_child_is_told_to_retry_from_the_join(shop, doomed):
+    id = doomed(lambda context, error: context.step("undo", str))
+    assert statuses(shop.drain()) == ["released", "failed", "failed"]
+    assert "--from-step quotes" in shop.lookup(id).last_error
+
+
+@any_database
+def test_a_parent_may_retry_its_children_and_ask_for_another_attempt(shop, quote, doomed):
+    def repair(context, error):
+        quote.repaired["fails"] = "5"
+        shop.failed.retry(name="quote")
+        raise Retry(0) from error
+
+    id = doomed(repair)
+    shop.drain()
+    assert shop.lookup(id).state == "done"

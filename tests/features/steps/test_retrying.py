@@ -4,13 +4,16 @@ A step's own retries come before the handler sees an error.
 
 from __future__ import annotations
 
+from typing import Annotated
 from unittest.mock import Mock
 
 import pytest
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fail, Fixed, JobContext, Retry
+from sqlqueue import Fail, Fixed, JobContext, Retry, Sensitive
+from sqlqueue._admin.jobs.display import timeline
 from sqlqueue.testing import worker_dies
+from tests.support.internals import tables_of
 from tests.support.steps import failing, start, start_async, statuses, write
 
 pytestmark = pytest.mark.any_database
@@ -96,3 +99,66 @@ def test_inline_and_a_direct_call_skip_the_backoff(shop):
         start(shop, flow)
     assert statuses(ran) == ["done"]
     assert flow(JobContext(id=1, name="flow", queue="default", attempt=1, max_attempts=1)) == "at last"
+
+
+def flaky(failures):
+    return Mock(side_effect=[*(ConnectionError(f"down {number}") for number in range(1, failures + 1)), "up"])
+
+
+def shown(shop, id):
+    return "\n".join(f"{entry.title} {entry.error}" for entry in timeline(shop.lookup(id)))
+
+
+@pytest.mark.every_database
+@pytest.mark.parametrize(("failures", "kept"), [(2, [1, 2]), (30, [*range(1, 6), *range(16, 31)])])
+def test_a_step_keeps_its_first_and_last_errors(shop, failures, kept):
+    call = flaky(failures)
+    id = start(shop, lambda context: context.retrying(max_attempts=99, backoff=Fixed(0)).step("call", call), keep=60)
+    shop.drain(stopping=True)
+    errors = shop.lookup(id).steps[0].errors
+    assert [(one.attempt, one.error) for one in errors] == [(n, f"ConnectionError: down {n}") for n in kept]
+    assert errors[0].failed_at < errors[-1].failed_at
+    assert all(shown(shop, id).count(f"down {number}\n") == 1 for number in kept)
+
+
+def test_the_last_error_that_release_1_0_has_stored_becomes_an_earlier_one(shop, clock):
+    call = flaky(2)
+    id = start(shop, lambda context: context.retrying(backoff=Fixed(60)).step("call", call))
+    shop.drain()
+    old = '{"classes":[["builtins","OSError"]],"message":"old","failures":2}'
+    with shop.begin() as session:
+        session.execute(tables_of(shop).steps.update().values(error=old))
+    clock.advance(61)
+    shop.drain()
+    errors = shop.lookup(id).steps[0].errors
+    assert [(one.attempt, one.error) for one in errors] == [(2, "OSError: old"), (3, "ConnectionError: down 2")]
+
+
+def test_a_step_that_has_become_sensitive_drops_its_earlier_messages(shop, clock):
+    def plain(card: str) -> None:
+        raise ValueError(card)
+
+    def marked(card: Annotated[str, Sensitive]) -> None:
+        raise ValueError(card)
+
+    deploys = iter([plain, marked, marked])
+    id = start(shop, lambda context: context.retrying(backoff=Fixed(60)).step("charge", next(deploys), "hunter2"))
+    for _ in range(3):
+        shop.drain()
+        clock.advance(61)
+    assert (shown(shop, id).count("ValueError"), shown(shop, id).count("hunter2")) == (3, 0)
+
+
+@pytest.mark.parametrize("is_sensitive", [False, True])
+@pytest.mark.parametrize("errors", [[KeyError()], [ConnectionError(), KeyError()]])
+def test_an_error_outside_retry_on_is_named_as_that(shop, errors, is_sensitive):
+    call = Mock(side_effect=errors)
+
+    @shop.job(name="flow", sensitive=("card",) if is_sensitive else ())
+    def flow(context: JobContext, card: str) -> None:
+        context.retrying(backoff=Fixed(0), retry_on=ConnectionError).step("call", call)
+
+    id = flow.enqueue_now("1234").id
+    assert statuses(shop.drain()) == ["failed"]
+    assert "does not match retry_on" in shop.lookup(id).last_error
+    assert "«call» is not retried, as its error does not match retry_on" in shown(shop, id)
