@@ -30,7 +30,9 @@ def inherit(parent: Delivery, given: BoundJob, prepared: BoundJob) -> BoundJob:
     """
     own = prepared.options
     headers = {name: value for name, value in parent.headers.items() if name not in NOT_INHERITED}
-    headers |= own.headers or {}
+    # A header function often returns the empty default of a variable that only requests set.
+    headers |= {name: value for name, value in (own.headers or {}).items() if value or name not in headers}
+    headers |= given.options.headers or {}
     if len("".join((*headers, *map(str, headers.values()))).encode(errors="replace")) > HEADERS_LENGTH:
         raise OptionError(f"headers: with those that {given.name} inherits, it has more than {HEADERS_LENGTH} bytes")
     fair_key = fair_key_in(parent.fair_key)

@@ -68,6 +68,12 @@ def test_a_header_function_wins_and_listeners_see_all_headers(shop, child):
 
 
 @any_database
+def test_only_the_child_itself_can_empty_a_header(shop, child):
+    shop.headers.fill(lambda name: {"request": ""})
+    assert pushed(shop, child.options(headers={"tenant": ""}).bind())[0][0] == {"request": "r1", "tenant": ""}
+
+
+@any_database
 def test_headers_that_describe_only_the_parent_stay_with_it(shop, clock):
     seen = []
 
