@@ -293,3 +293,17 @@ CREATE INDEX sqlqueue_signals_state ON sqlqueue_signals (state, sent_at);
 CREATE INDEX sqlqueue_signals_expires_at ON sqlqueue_signals (expires_at);
 
 UPDATE sqlqueue_controls SET value='4' WHERE sqlqueue_controls.name = 'schema_version';
+
+CREATE TABLE sqlqueue_output (
+    job_id BIGINT NOT NULL,
+    `position` BIGINT NOT NULL,
+    content LONGTEXT NOT NULL,
+    is_sensitive BOOL NOT NULL,
+    check_at DATETIME(6),
+    is_orphan BOOL,
+    PRIMARY KEY (job_id, `position`)
+)ENGINE=InnoDB CHARSET=utf8mb4 COLLATE utf8mb4_bin;
+
+CREATE INDEX sqlqueue_output_check_at ON sqlqueue_output (check_at);
+
+UPDATE sqlqueue_controls SET value='5' WHERE sqlqueue_controls.name = 'schema_version';

@@ -300,9 +300,29 @@ CREATE INDEX sqlqueue_signals_expires_at ON sqlqueue_signals (expires_at);
 
 UPDATE sqlqueue_controls SET value='4' WHERE sqlqueue_controls.name = 'schema_version';
 
+CREATE INDEX sqlqueue_jobs_task ON sqlqueue_jobs ((split_part(substr(payload, 1, 300), '"', 12) COLLATE "C")) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE INDEX sqlqueue_failed_jobs_task ON sqlqueue_failed_jobs ((split_part(substr(payload, 1, 300), '"', 12) COLLATE "C")) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE INDEX sqlqueue_finished_jobs_task ON sqlqueue_finished_jobs ((split_part(substr(payload, 1, 300), '"', 12) COLLATE "C")) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE TABLE sqlqueue_output (
+    job_id BIGINT NOT NULL,
+    position BIGINT NOT NULL,
+    content TEXT NOT NULL,
+    is_sensitive BOOLEAN NOT NULL,
+    check_at TIMESTAMP WITH TIME ZONE,
+    is_orphan BOOLEAN,
+    PRIMARY KEY (job_id, position)
+);
+
+CREATE INDEX sqlqueue_output_check_at ON sqlqueue_output (check_at) WHERE check_at IS NOT NULL;
+
+UPDATE sqlqueue_controls SET value='5' WHERE sqlqueue_controls.name = 'schema_version';
+
 DO $$ DECLARE held record; revoked text; BEGIN FOR held IN
     WITH api AS (SELECT oid, rolname FROM pg_roles WHERE rolname = ANY(ARRAY['anon', 'authenticated', 'anonymous', 'web_anon'])),
-    tables AS (SELECT oid FROM pg_class, unnest(ARRAY['sqlqueue_jobs', 'sqlqueue_failed_jobs', 'sqlqueue_keys', 'sqlqueue_workers', 'sqlqueue_controls', 'sqlqueue_turns', 'sqlqueue_batches', 'sqlqueue_batch_changes', 'sqlqueue_schedules', 'sqlqueue_history', 'sqlqueue_two_phase_commit', 'sqlqueue_finished_jobs', 'sqlqueue_job_stats', 'sqlqueue_stored_schedules', 'sqlqueue_steps', 'sqlqueue_signals']) AS name
+    tables AS (SELECT oid FROM pg_class, unnest(ARRAY['sqlqueue_jobs', 'sqlqueue_failed_jobs', 'sqlqueue_keys', 'sqlqueue_workers', 'sqlqueue_controls', 'sqlqueue_turns', 'sqlqueue_batches', 'sqlqueue_batch_changes', 'sqlqueue_schedules', 'sqlqueue_history', 'sqlqueue_two_phase_commit', 'sqlqueue_finished_jobs', 'sqlqueue_job_stats', 'sqlqueue_stored_schedules', 'sqlqueue_steps', 'sqlqueue_signals', 'sqlqueue_output']) AS name
         WHERE oid = to_regclass(quote_ident(name)) AND NOT relrowsecurity),
     relations AS (SELECT oid AS id, oid AS table_id FROM tables
         UNION SELECT objid, refobjid FROM tables JOIN pg_depend ON refobjid = tables.oid

@@ -280,3 +280,23 @@ CREATE INDEX sqlqueue_signals_state ON sqlqueue_signals (state, sent_at);
 CREATE INDEX sqlqueue_signals_expires_at ON sqlqueue_signals (expires_at);
 
 UPDATE sqlqueue_controls SET value='4' WHERE sqlqueue_controls.name = 'schema_version';
+
+CREATE INDEX IF NOT EXISTS sqlqueue_jobs_task ON sqlqueue_jobs (payload) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE INDEX IF NOT EXISTS sqlqueue_failed_jobs_task ON sqlqueue_failed_jobs (payload) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE INDEX IF NOT EXISTS sqlqueue_finished_jobs_task ON sqlqueue_finished_jobs (payload) WHERE substr(payload, 1, 21) = '{"$sqlqueue":{"task":';
+
+CREATE TABLE sqlqueue_output (
+    job_id BIGINT NOT NULL,
+    position BIGINT NOT NULL,
+    content TEXT NOT NULL,
+    is_sensitive BOOLEAN NOT NULL,
+    check_at DATETIME,
+    is_orphan BOOLEAN,
+    PRIMARY KEY (job_id, position)
+);
+
+CREATE INDEX sqlqueue_output_check_at ON sqlqueue_output (check_at) WHERE check_at IS NOT NULL;
+
+UPDATE sqlqueue_controls SET value='5' WHERE sqlqueue_controls.name = 'schema_version';

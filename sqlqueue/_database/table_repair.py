@@ -9,7 +9,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue.errors import UnusableDatabase
-from sqlqueue.migrations import VERSION, _api_roles, v2, v3, v4
+from sqlqueue.migrations import VERSION, _api_roles, v2, v3, v4, v5
 from sqlqueue.migrations._indexes import changing_indexes
 from sqlqueue.migrations._locking import alter_in_use
 from sqlqueue.migrations._resumable import Resumable
@@ -41,13 +41,10 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
             name = f"{column.table.name}.{column.name}"
             raise UnusableDatabase(f"the column {name} is missing, and needs values: restore it from a backup")
     missing = {defect.table for defect in defects if defect.kind == "table"}
-    if missing.intersection(tables.since_v4):
-        v4.upgrade(op, tables.prefix, schema)
-    if missing.intersection(tables.since_v2):
-        v2.upgrade(op, tables.prefix, schema)
-        columns += (tables.finished.c[name] for name in JOB_COLUMNS_SINCE_V3 if version >= 3)
     if missing:
-        _api_roles.upgrade(op, tables.prefix, schema, version)
+        _create_tables(op, tables, schema, version, missing)
+    if missing.intersection(tables.since_v2):
+        columns += (tables.finished.c[name] for name in JOB_COLUMNS_SINCE_V3 if version >= 3)
 
     def add_columns() -> None:
         for column in columns:
@@ -55,6 +52,10 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
 
     if columns:
         alter_in_use(op, list(dict.fromkeys(column.table.name for column in columns)), schema, add_columns)
+    of_tasks = [defect for defect in defects if defect.name == f"{defect.table.name}_task"]
+    if of_tasks or (version >= 5 and tables.finished in missing):
+        v5.add_task_indexes(op, tables.prefix, schema)
+        defects = [defect for defect in defects if defect not in of_tasks]
     # The index of ready jobs comes after the others, since processes recognize version 3 by it. A leftover may serve
     # claims until then.
     for table in reversed(tables.all):
@@ -67,6 +68,16 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
                 alter_in_use(op, [table.name], schema, partial(_build, op, defect, schema))
     if isinstance(op, Script):
         op.run_checked()  # an upgrade that follows fails with it
+
+
+def _create_tables(op: Resumable, tables: Tables, schema: str | None, version: int, missing: set[sa.Table]) -> None:
+    if tables.output in missing:
+        v5.add_output(op, tables.prefix, schema)
+    if missing.intersection(tables.since_v4):
+        v4.upgrade(op, tables.prefix, schema)
+    if missing.intersection(tables.since_v2):
+        v2.upgrade(op, tables.prefix, schema)
+    _api_roles.upgrade(op, tables.prefix, schema, version)
 
 
 def _build_concurrently(

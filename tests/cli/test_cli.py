@@ -565,8 +565,8 @@ def alembic_project(directory: Path) -> Path:
 
 def test_migrate_creates_the_tables_without_alembic(directory: Path, fresh_database: Database) -> None:
     assert "CREATE TABLE sqlqueue_jobs" in done("migrate", "--sql", "--url", fresh_database.url)
-    assert done("migrate", "--url", fresh_database.url) == "created the tables: version 4\n"
-    assert done("migrate", "--url", fresh_database.url) == "nothing to do: the tables have version 4\n"
+    assert done("migrate", "--url", fresh_database.url) == "created the tables: version 5\n"
+    assert done("migrate", "--url", fresh_database.url) == "nothing to do: the tables have version 5\n"
     assert done("migrate", "--sql", "--url", fresh_database.url).strip() == ""
     assert done("status", "--url", fresh_database.url) == "no jobs\n0 failed\nno workers\n"
 

@@ -496,11 +496,11 @@ def test_version_3_is_protected_and_the_table_of_signals_gets_its_trigger(citus,
     assert "sqlqueue_signals" in citus.ask(triggers)
     assert doctor(citus) == "no problems found\n"
     with engine.begin() as connection:
-        migrations.downgrade(Operations(MigrationContext.configure(connection)), 4, after=3)
+        migrations.downgrade(Operations(MigrationContext.configure(connection)), migrations.VERSION, after=3)
     assert "two-phase" not in doctor(citus)
 
 
-@pytest.mark.parametrize("version", [0, 1, 3, migrations.VERSION])
+@pytest.mark.parametrize("version", [0, 1, 3, 4, migrations.VERSION])
 def test_the_script_of_migrate_has_the_triggers(citus, version):
     if version:
         with sa.create_engine(citus.url).begin() as connection:

@@ -17,7 +17,7 @@ TABLES = {name.removeprefix("sqlqueue_"): table for name, table in Queue().metad
 COUNTED = [name for name, table in TABLES.items() if table.autoincrement_column is not None]
 REFERENCES = {
     **dict.fromkeys([("failed_jobs", "id"), ("finished_jobs", "id")], "jobs"),
-    **{(name, "job_id"): "jobs" for name in ("keys", "turns", "steps", "signals")},
+    **{(name, "job_id"): "jobs" for name in ("keys", "turns", "steps", "signals", "output")},
     **{(name, "last_job_id"): "jobs" for name in ("schedules", "stored_schedules")},
     **{(name, "batch_id"): "batches" for name in ("jobs", "failed_jobs", "finished_jobs", "batches", "batch_changes", "steps")},
 }
@@ -50,7 +50,7 @@ def test_each_bigint_of_the_schema_is_a_counter_a_known_reference_or_a_count():
     """If a new column holds ids, `_database/id_counters.py` has to know its name."""
     columns = {(name, column.name) for name, table in TABLES.items() for column in table.c if isinstance(column.type, sa.BigInteger)}
     others = columns - REFERENCES.keys() - {(name, "id") for name in COUNTED}
-    assert {column for _, column in others} <= {"total", "pending", "failed", "skipped", "done", "retried", "ended"}
+    assert {column for _, column in others} <= {"total", "pending", "failed", "skipped", "done", "retried", "ended", "position"}
 
 
 def test_each_table_takes_new_rows_after_the_printed_statements(connection, fresh_database):

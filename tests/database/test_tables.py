@@ -188,6 +188,8 @@ def test_every_index_has_the_name_that_the_prefix_gives_it(queue: Queue, engine:
         "sqlqueue_steps_member",
         "sqlqueue_signals_state",
         "sqlqueue_signals_expires_at",
+        "sqlqueue_output_check_at",
+        *(f"sqlqueue_{table}_task" for table in ("jobs", "failed_jobs", "finished_jobs") if engine.name in ("postgresql", "sqlite")),
     }
     with engine.connect() as connection:
         assert database_of(connection.dialect).poll_max <= 1

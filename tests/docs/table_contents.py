@@ -193,6 +193,17 @@ TABLES = {
             "expires_at": "When the row expires. It stays for longer while its job is queued or failed.",
         },
     ),
+    "output": (
+        "The values that jobs have emitted, and their kept logs. A row holds a group of items.",
+        {
+            "job_id": "The job that has emitted the items.",
+            "position": "The position of the row's last item in the job's output. The row at 0 has no items, and serves the sweep.",
+            "content": "The items, as JSON.",
+            "is_sensitive": "Whether pages and commands hide the values.",
+            "check_at": "At position 0: when the sweep next checks whether the job is gone.",
+            "is_orphan": "At position 0: whether the job was gone at the last check.",
+        },
+    ),
     "schedules": (
         "The state of the schedules that are declared in code.",
         {**SCHEDULE, "seen_at": "Roughly when a worker last confirmed that its code declares the schedule."},

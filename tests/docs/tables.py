@@ -7,7 +7,7 @@ import textwrap
 from sqlalchemy.dialects import mysql, postgresql, sqlite
 
 from sqlqueue._database.schema import build_tables
-from sqlqueue.migrations import VERSION
+from sqlqueue.migrations import VERSION, v5
 from tests.docs.table_contents import INTRODUCTION, TABLES, TYPES
 from tests.support.paths import ROOT
 
@@ -57,6 +57,8 @@ def keys(table):
     yield f"- Primary key: {listed(table.primary_key)}{generated}."
     for index in sorted(table.indexes, key=lambda index: index.name):
         yield f"- {'Unique index' if index.unique else 'Index'} `{index.name}`: {listed(index.columns)}.{condition(index)}"
+    if table.name.removeprefix("sqlqueue_") in v5.JOB_TABLES:
+        yield f"- Index `{table.name}_task`: the task id in `payload`. Only on PostgreSQL and SQLite, where it is partial."
 
 
 def listed(columns):

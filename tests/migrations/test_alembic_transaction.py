@@ -130,7 +130,7 @@ def test_a_resumed_build_in_the_transaction_does_not_queue_behind_a_push(url):
         Queue().push_named(pushing, "job", {})
         sa.event.listen(engine, "handle_error", lambda _: pushing.commit())  # the migration has given way
         connection.exec_driver_sql("SELECT pg_advisory_xact_lock(1)")
-        upgrade(connection, 4)
+        upgrade(connection, 5)
     assert_migrated(url)
 
 
@@ -156,7 +156,7 @@ def test_the_indexes_are_built_in_the_role_that_env_py_has_set(url, role, scope)
     owner, statements = ask(url, "SELECT current_user"), statements_of(engine := connect(url))
     with engine.begin() as connection:
         connection.exec_driver_sql(f"SET SESSION AUTHORIZATION {role}; SET {scope} ROLE {owner}")
-        upgrade(connection, 4)
+        upgrade(connection, 5)
         assert connection.exec_driver_sql("SELECT current_user").scalar() == owner
     assert is_concurrent(statements) == (scope == "SESSION")
     assert_migrated(url)

@@ -72,7 +72,7 @@ def test_migrate_goes_on_when_the_transaction_ends_in_time(url, pooled):
     with beside_transaction(url) as start:
         migration = start(done, "migrate", "--url", pooled)
         eventually(lambda: ask(url, BUILDS))
-    assert migration.result() == "upgraded the tables: version 4\n"
+    assert migration.result() == "upgraded the tables: version 5\n"
     assert lock_timeouts(pooled) == {"0"}
     assert_migrated(url)
 
@@ -83,7 +83,7 @@ def test_a_build_that_is_only_slow_is_not_given_up(url, pooled, monkeypatch):
         connection.exec_driver_sql(slow)
         connection.exec_driver_sql("CREATE EVENT TRIGGER slow ON ddl_command_start WHEN TAG IN ('DROP INDEX') EXECUTE FUNCTION slow()")
     monkeypatch.setattr(migration_locking, "PATIENCE", 0.3)
-    assert done("migrate", "--url", pooled) == "upgraded the tables: version 4\n"
+    assert done("migrate", "--url", pooled) == "upgraded the tables: version 5\n"
 
 
 def test_the_lock_timeout_of_a_database_is_outlasted_and_never_changed_in_a_shared_session(fresh_database, url, request, monkeypatch):

@@ -174,7 +174,7 @@ def test_a_second_run_says_so_and_writes_nothing(project: Project, tables: Table
 
 def test_a_reformatted_revision_is_still_found(project: Project, tables: Tables) -> None:
     path = write_revision(tables, project.directory).path
-    path.write_text(path.read_text().replace("upgrade(op, version=4", "upgrade(\n    op,\n    version = 4"))
+    path.write_text(path.read_text().replace("upgrade(op, version=5", "upgrade(\n    op,\n    version = 5"))
     assert not write_revision(tables, project.directory).is_new
 
 
@@ -198,7 +198,7 @@ def test_the_projects_own_template_and_file_names_are_used(project: Project, tab
     project.set_option("file_template", "%%(year)d-%%(slug)s_%%(rev)s")
     project.edit_template("def upgrade()", "# by the book\ndef upgrade()")
     path = write_revision(tables, project.directory).path
-    assert path.name[4:].startswith("-sqlqueue_tables_version_4_")
+    assert path.name[4:].startswith("-sqlqueue_tables_version_5_")
     assert "# by the book" in path.read_text()
 
 
@@ -486,12 +486,12 @@ def test_migrate_creates_the_tables_once(fresh_database: Database, tables: Table
     engine = connect(fresh_database.url)
     assert migrate(engine, tables) == 0
     assert difference(fresh_database.url, tables) == []
-    assert migrate(engine, tables) == 4
+    assert migrate(engine, tables) == 5
     with engine.begin() as connection:
         connection.execute(sa.delete(tables.controls))
         connection.execute(sa.insert(tables.keys), [{"key": key} for key in ("once:old", "once:/new", "once:both", "once:/both")])
     tables.history.drop(engine)
-    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 4], "tables without a version are completed and taken over"
+    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 5], "tables without a version are completed and taken over"
     assert difference(fresh_database.url, tables) == []
     with engine.connect() as connection:
         assert set(connection.scalars(sa.select(tables.keys.c.key))) == {"once:/old", "once:/new", "once:/both"}
@@ -538,8 +538,8 @@ def test_a_file_template_without_the_revision_never_overwrites_a_file(project: P
 
 def test_a_file_template_without_the_revision_is_followed_if_the_name_is_free(project: Project, tables: Tables) -> None:
     project.set_option("file_template", "%%(slug)s")
-    assert write_revision(tables, project.directory).path.name == "sqlqueue_tables_version_4.py"
-    assert list(project.files()) == ["sqlqueue_tables_version_4.py"]
+    assert write_revision(tables, project.directory).path.name == "sqlqueue_tables_version_5.py"
+    assert list(project.files()) == ["sqlqueue_tables_version_5.py"]
 
 
 @pytest.mark.integration

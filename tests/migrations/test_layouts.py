@@ -51,11 +51,11 @@ from sqlqueue import migrations
 
 
 def upgrade():
-    migrations.upgrade(op, version=4)
+    migrations.upgrade(op, version=5)
 
 
 def downgrade():
-    migrations.downgrade(op, version=4)
+    migrations.downgrade(op, version=5)
 """
 
 
@@ -229,7 +229,7 @@ def test_a_template_may_run_its_revisions_outside_a_transaction(fresh_database, 
     for token in ("${upgrades", "${downgrades"):
         project.edit_template(token, f"with op.get_context().autocommit_block():\n        {token}")
     config = project.config(fresh_database.url)
-    replace_in(written_by(install()), "version=4", "version=1")
+    replace_in(written_by(install()), "version=5", "version=1")
     command.upgrade(config, "head")
     assert "after=1" in written_by(install()).read_text()
     command.upgrade(config, "head")
@@ -258,7 +258,7 @@ def test_the_manual_shows_the_printed_lines():
 
 def test_the_printed_downgrade_keeps_the_tables_of_an_earlier_revision():
     start()
-    paste(LINES.replace("version=4", "prefix='mail_', version=3"))
+    paste(LINES.replace("version=5", "prefix='mail_', version=3"))
     paste(install("--print", "--prefix", "mail_").stdout, rev_id="next", parent="own")
     type_in("alembic upgrade head")
     type_in("alembic downgrade own")

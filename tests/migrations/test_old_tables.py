@@ -100,7 +100,7 @@ def test_the_sql_of_a_push_needs_no_tables(old):
 
 
 def test_the_tables_of_a_later_release_are_allowed(fresh_database):
-    run_script(url := create_version(fresh_database.url, 4), "UPDATE sqlqueue_controls SET value = '5'")
+    run_script(url := create_version(fresh_database.url, 5), "UPDATE sqlqueue_controls SET value = '6'")
     done("push", "job", "--url", url)
     with Queue(url) as queue:
         queue.job(name="job")(lambda: None)

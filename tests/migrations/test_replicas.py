@@ -67,4 +67,4 @@ def test_of_three_commands_one_says_that_it_has_created_the_tables(fresh_databas
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(run, range(3)))
     said = sorted(capsys.readouterr().out.splitlines())
-    assert said == ["created the tables: version 4", *2 * ["nothing to do: the tables have version 4"]]
+    assert said == ["created the tables: version 5", *2 * ["nothing to do: the tables have version 5"]]

@@ -48,9 +48,9 @@ def test_there_is_one_snapshot_a_database() -> None:
 
 def test_the_revision_of_this_repository_is_the_emitted_one(tables: Tables, tmp_path: Path) -> None:
     shutil.copy(ROOT / "alembic.ini", tmp_path)
-    shutil.copytree(ROOT / "alembic", tmp_path / "alembic", ignore=shutil.ignore_patterns("*_version_4.py", "__pycache__"))
+    shutil.copytree(ROOT / "alembic", tmp_path / "alembic", ignore=shutil.ignore_patterns("*_version_5.py", "__pycache__"))
     emitted = write_revision(tables, tmp_path).path
-    (kept,) = (ROOT / "alembic/versions").glob("*_version_4.py")
+    (kept,) = (ROOT / "alembic/versions").glob("*_version_5.py")
     assert without_identity(kept) == without_identity(emitted)
 
 

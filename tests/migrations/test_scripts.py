@@ -178,14 +178,14 @@ def test_a_failed_script_leaves_the_tables_of_the_first_release_as_they_were(fre
     assert_migrated(url)
 
 
-def test_a_failed_downgrade_keeps_version_4_whole_and_can_be_run_again(url):
+def test_a_failed_downgrade_keeps_the_tables_whole_and_can_be_run_again(url):
     version_2 = describe(url)
     migrate(connect(url), Queue())
     run_script(url, "INSERT INTO sqlqueue_keys (key) VALUES ('journal:1')")
-    script, before = downgrade_script(4, 2), (4, claim_index(url), columns(url))
+    script, before = downgrade_script(5, 2), (5, claim_index(url), columns(url))
     fail(url, script, SNAPSHOT)
     assert (version_of(url), claim_index(url), columns(url)) == before
-    assert ask(url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NOT NULL AND EXISTS (SELECT FROM sqlqueue_keys)")
+    assert ask(url, "SELECT EXISTS (SELECT FROM sqlqueue_keys)")
     assert psql(url, script) == []
     assert (version_of(url), describe(url)) == (2, version_2)
 
@@ -193,7 +193,7 @@ def test_a_failed_downgrade_keeps_version_4_whole_and_can_be_run_again(url):
 def test_alembic_does_not_record_the_revision_of_a_failed_script(fresh_database, tmp_path):
     url, project = fresh_database.url, Project(tmp_path / "shop")
     config, first = project.config(url), write_revision(Queue(), project.directory).path
-    first.write_text(first.read_text().replace("version=4", "version = 2"))
+    first.write_text(first.read_text().replace("version=5", "version = 2"))
     command.upgrade(config, "head")
     before = ask(url, "SELECT version_num FROM alembic_version")
     write_revision(Queue(), project.directory)
@@ -225,9 +225,9 @@ def test_what_the_script_of_0_4_has_left_is_named_and_repaired(url, statement, w
         install = ("install", "--dir", str(project.directory), "--url", url)
         done(*install)
         (first,) = project.versions.glob("*.py")
-        first.write_text(first.read_text().replace("version=4", "version = 3"))
+        first.write_text(first.read_text().replace("version=5", "version = 3"))
         command.stamp(project.config(url), "head")
-        done(*install)  # the revision of version 4
+        done(*install)  # the revision of version 5
         assert problem in done(*install)
         done(*install)
         command.upgrade(project.config(url), "head", sql=True)
@@ -248,13 +248,13 @@ def test_a_repair_makes_the_claim_index_partial_and_adds_no_other(url):
     assert_migrated(url)
 
 
-@pytest.mark.parametrize("version", [2, 3, 4])
+@pytest.mark.parametrize("version", [2, 3, 4, 5])
 def test_a_version_that_was_recorded_without_its_tables_is_repaired(fresh_database, version):
     with connect(url := fresh_database.url).begin() as connection:
         upgrade(connection, 1)
     psql(url, f"UPDATE sqlqueue_controls SET value = '{version}'")
     problem = "the table sqlqueue_finished_jobs is missing"
-    assert (problem if version == 4 else f"the tables have version {version}") in doctor(url)
+    assert (problem if version >= 4 else f"the tables have version {version}") in doctor(url)
     assert f"repaired: {problem}" in done("migrate", "--url", url)
     assert done("doctor", "--url", url).endswith("no problems found\n")
     assert_migrated(url)
@@ -285,8 +285,8 @@ def test_indexes_that_a_naming_convention_has_renamed_are_no_defects(fresh_datab
         else:
             migrations.upgrade(Operations(MigrationContext.configure(connection, opts={"target_metadata": metadata})), version)
     migrate(engine, queue)
-    assert version_of(fresh_database.url) == 4
-    assert ask(fresh_database.url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NOT NULL") == (version == 2)
+    assert version_of(fresh_database.url) == 5
+    assert ask(fresh_database.url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NULL")
 
 
 def test_a_column_that_needs_values_is_not_added(url):
@@ -305,7 +305,7 @@ def test_install_still_needs_no_database(tmp_path):
 
 
 def test_the_tables_of_a_later_release_are_left_alone(url):
-    psql(url, "UPDATE sqlqueue_controls SET value = '5'; DROP INDEX sqlqueue_jobs_ordered")
+    psql(url, "UPDATE sqlqueue_controls SET value = '6'; DROP INDEX sqlqueue_jobs_ordered")
     assert done("migrate", "--url", url).startswith("nothing to do")
 
 

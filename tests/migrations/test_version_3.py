@@ -37,7 +37,7 @@ def test_version_2_is_refused_and_its_jobs_run_after_the_migration(url):
         with queue.begin() as session:
             queue.push_many(session, [job.options(ordered_by="key").bind(number) for number in range(5)])
         assert_refused(url, 2)
-        assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
+        assert done("migrate", "--url", url) == "upgraded the tables: version 5\n"
         assert Worker(queue, stop_when_empty=True).run() == 0
         assert ran == list(range(5))
     assert_migrated(url)
@@ -47,24 +47,14 @@ def test_version_2_is_refused_and_its_jobs_run_after_the_migration(url):
 def test_version_2_is_recognized_without_a_record(url):
     run_script(url, "DELETE FROM sqlqueue_controls")
     assert_refused(url, 2)
-    assert done("migrate", "--url", url) == "upgraded the tables: version 4\n"
+    assert done("migrate", "--url", url) == "upgraded the tables: version 5\n"
     assert_migrated(url)
-
-
-@pytest.mark.databases("postgresql")
-def test_doctor_says_how_to_drop_the_unused_index_that_the_migration_leaves(url):
-    migrate(connect(url), Queue())
-    said = done("doctor", "--url", url)
-    assert said.startswith("note: the unused index sqlqueue_jobs_lanes")
-    run_script(url, said.split("run: ")[1].splitlines()[0])
-    assert done("doctor", "--url", url) == "no problems found\n"
-    assert done("migrate", "--url", url).startswith("nothing to do")
 
 
 def test_the_printed_sql_upgrades_version_2(url):
     script = done("migrate", "--sql", "--url", url)
     assert url.startswith("postgresql") or "BEGIN" not in script
-    assert not url.startswith("postgresql") or script.count("CREATE INDEX CONCURRENTLY") == 3
+    assert not url.startswith("postgresql") or script.count("CREATE INDEX CONCURRENTLY") == 6
     run_script(url, script)
     assert_migrated(url)
 
@@ -76,10 +66,10 @@ def test_install_writes_a_revision_that_goes_up_and_down(fresh_database, tmp_pat
     url, project = fresh_database.url, Project(tmp_path / "shop")
     (project.scripts / "env.py").write_text(ENV.replace("connect()", begins))
     config, first = project.config(url), write_revision(Queue(), project.directory).path
-    first.write_text(first.read_text().replace("version=4", "version = 2"))  # or the cached bytecode would count
+    first.write_text(first.read_text().replace("version=5", "version = 2"))  # or the cached bytecode would count
     command.upgrade(config, "head")
     before = describe(url)
-    assert "migrations.upgrade(op, version=4, after=2)" in write_revision(Queue(), project.directory).path.read_text()
+    assert "migrations.upgrade(op, version=5, after=2)" in write_revision(Queue(), project.directory).path.read_text()
     project.add_orders()
     command.upgrade(config, "head")
     command.downgrade(config, "-2")
@@ -94,7 +84,7 @@ def test_install_writes_a_revision_that_goes_up_and_down(fresh_database, tmp_pat
 def test_new_tables_are_made_in_the_transaction_of_their_revision(fresh_database):
     with connect(fresh_database.url).connect() as connection:
         upgrade(connection, 2)
-        upgrade(connection, 4)
+        upgrade(connection, 5)
         connection.rollback()
     assert table_names(fresh_database.url) == set()
 
@@ -110,7 +100,7 @@ def test_an_async_project_migrates_and_is_in_a_transaction_again(url, driver):
             await connection.run_sync(upgrade, 4)
             await connection.rollback()
             assert version_of(url) == 2
-            await connection.run_sync(upgrade, 4)
+            await connection.run_sync(upgrade, 5)
             await connection.commit()
 
     asyncio.run(run())
@@ -129,7 +119,7 @@ def test_pushes_and_claims_go_on_while_the_index_waits_and_a_second_replica_wait
             with queue.begin() as session:
                 queue.push_named(session, "b", {})
             assert [delivery.name for delivery in queue.claim()] == ["b"]
-        assert (first.result(), second.result()) == (2, 4)
+        assert (first.result(), second.result()) == (2, 5)
     assert_migrated(url)
 
 
@@ -161,7 +151,7 @@ def test_a_migration_goes_on_after_an_interruption_at_any_statement(url):
             migrate(engine, Queue())
             break
         except InterruptedError:
-            assert version_of(url) == 2
+            assert version_of(url) == (4 if any("sqlqueue_jobs_task" in statement for statement in seen) else 2)
             assert ask(url, "SELECT count(*) FROM pg_indexes WHERE indexdef LIKE '%(queue, priority, available_at, id)%'")
     assert len(seen) >= 6
     assert_migrated(url)

@@ -65,10 +65,10 @@ def ask(url, query):
 
 def assert_migrated(url):
     """Drops the jobs."""
-    assert version_of(url) == 4
-    assert inferred_version(url) == 4
+    assert version_of(url) == migrations.VERSION
+    assert inferred_version(url) == migrations.VERSION
     assert not url.startswith("postgresql") or ask(url, "SELECT bool_and(indisvalid) FROM pg_index")
-    indexes = [line for line in describe(url) if " INDEX " in line and "jobs_lanes" not in line]
+    indexes = [line for line in describe(url) if " INDEX " in line]
     Queue().metadata.drop_all(connect(url))
     Queue().metadata.create_all(connect(url))
     assert indexes == [line for line in describe(url) if " INDEX " in line]

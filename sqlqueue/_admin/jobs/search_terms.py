@@ -18,6 +18,7 @@ from sqlqueue._model.arguments.annotations import UnsupportedAnnotation
 from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import MESSAGE, Serializer, from_json
 from sqlqueue._model.arguments.sizes import SizeGuard
+from sqlqueue._model.arguments.task_payloads import plain_arguments, task_entry
 from sqlqueue._model.arguments.untyped import split
 from sqlqueue._model.jobs.options import JOB_NAME
 from sqlqueue._model.jobs.stored_keys import stored_order
@@ -66,6 +67,8 @@ class Term:
     """The jobs that wait for a signal or mailbox whose key is `text`. A search looks them up first."""
     defaults: Mapping[str, Collection[str]] = field(default_factory=dict)
     """The names of the jobs whose default for a parameter matches, by that parameter. Likewise looked up first."""
+    tasks: frozenset[int] = frozenset()
+    """The jobs that an index has under `task_id`. If there are any, the term is only an id, and needs no scan."""
 
     @property
     def id(self) -> int | None:
@@ -81,16 +84,22 @@ class Term:
         return found[1] if found else self.word
 
     @property
+    def looks_like_task_id(self) -> bool:
+        return self.task_id != self.word or UUID.fullmatch(self.word or "") is not None
+
+    @property
     def job_ids(self) -> frozenset[int]:
         """
         The ids that this term names: directly, in a task id, or by a signal's or mailbox's key.
         """
-        return self.receivers.union(filter(None, (self.id, job_id_in(self.task_id or ""))))
+        return self.receivers.union(self.tasks, filter(None, (self.id, job_id_in(self.task_id or ""))))
 
     def condition(self, table: sa.Table) -> sa.ColumnElement[bool]:
         """
         SQL that is true for all rows that match this term, and few others.
         """
+        if self.tasks:
+            return table.c.id.in_(sorted(self.job_ids))
         options = [self._in_payload(table.c.payload)]
         if self.word is not None:
             options.append(name_contains(table, self.word))
@@ -136,6 +145,16 @@ class Term:
             "ordered_by": self.text is not None and stored_order(self.text) == row["ordered_by"],
         }
         return [what for what, is_match in found.items() if is_match]
+
+    def is_only_id_of(self, payload: str) -> bool:
+        """
+        Whether this term is a task's id, and none of its arguments. Other jobs may share an id such as an order's.
+        """
+        try:
+            stored = from_json(payload)
+        except ArgumentError:
+            return False
+        return (task_entry(stored) or {}).get("id") == self.task_id and not self.occurs_in(plain_arguments(stored))
 
     def _is_later_link(self, row: sa.RowMapping) -> bool:
         """
