@@ -29,6 +29,7 @@ from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temp
 from .expressions import after, before, json_rows, microseconds, now, now_read, rows_as_json
 from .statements import (
     delete_by_keys,
+    has_output,
     has_steps,
     lock_or_insert,
     read_by_keys,
@@ -65,6 +66,7 @@ __all__ = [
     "failover_during",
     "first_line",
     "follow_failovers",
+    "has_output",
     "has_steps",
     "in_groups",
     "is_failover",

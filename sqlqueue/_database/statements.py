@@ -8,7 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._model.deliveries.own_headers import STEPS
+from sqlqueue._model.deliveries.own_headers import OUTPUT, STEPS
 
 from .dialects.base import in_groups
 from .dialects.notifications import channel_of, wake_more, wake_sleepers
@@ -18,6 +18,7 @@ from .schema import Query, Tables, built_once
 
 __all__ = [
     "delete_by_keys",
+    "has_output",
     "has_steps",
     "lock_or_insert",
     "read_by_keys",
@@ -35,6 +36,10 @@ def has_steps(table: sa.Table) -> sa.ColumnElement[bool]:
     A queued one then counts as started, although it may have no lease.
     """
     return table.c.headers.is_not(None) & table.c.headers.like(f'%"{STEPS.name}":%')
+
+
+def has_output(table: sa.Table) -> sa.ColumnElement[bool]:
+    return table.c.headers.like(f'%"{OUTPUT.name}":%')
 
 
 def read_clock(connection: sa.Connection) -> datetime:

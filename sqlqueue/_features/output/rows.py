@@ -10,9 +10,8 @@ from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 
-from sqlqueue._database import Database, by_primary_key, database_of, in_groups, read_by_keys
+from sqlqueue._database import Database, by_primary_key, database_of, has_output, in_groups, read_by_keys
 from sqlqueue._database.schema import Query, Tables, built_once
-from sqlqueue._model.deliveries.own_headers import OUTPUT
 from sqlqueue._model.runs.output import Group
 from sqlqueue._model.runs.run_output import MAX_GROUP_LINES
 
@@ -112,7 +111,7 @@ def _last_positions(tables: Tables, database: Database) -> Query:
     output = tables.output.c
     last = sa.select(output.position).where(output.job_id == jobs.id).order_by(output.position.desc()).limit(1)
     # The rows under the id of an unmarked job are an earlier job's.
-    own = sa.case((jobs.headers.like(f'%"{OUTPUT.name}":%'), last.scalar_subquery())).label("position")
+    own = sa.case((has_output(tables.jobs), last.scalar_subquery())).label("position")
     return by_primary_key(sa.select(jobs.id, own).where(database.among(jobs.id)), tables.jobs)
 
 

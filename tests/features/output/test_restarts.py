@@ -282,3 +282,19 @@ def test_any_crash_leaves_a_client_with_the_values_of_an_undisturbed_run(shop, m
     assert shop.failed.get(id) is None
     names = [f"{page}.{n}" for page, of_page in enumerate(pages) for n, kind in enumerate(of_page) if kind != "sleep"]
     assert shown(stored(shop, id)) == [f"{name} {half}" for name in names for half in (1, 2)]
+
+
+@pytest.mark.parametrize("headers", [{}, {"tenant": "a"}])
+def test_a_job_that_overwrites_a_retrying_one_restarts_its_values(shop, headers):
+    @shop.job(name="render", unique="page", on_conflict="replace", backoff=Fixed(3600), headers=headers)
+    def render(context: JobContext, text: str):
+        context.emit([text, dict(context.headers)])
+        if text == "old":
+            raise ConnectionError
+
+    id = render.enqueue_now("old").id
+    shop.drain()
+    [old] = stored(shop, id)
+    assert render.enqueue_now("new").id == id
+    shop.drain().assert_all_done()
+    assert told(shop.follow(id, after=old.position)) == [("restart", None, "ConnectionError"), ["new", headers]]
