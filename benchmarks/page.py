@@ -20,6 +20,7 @@ COMMANDS = {
     "waiting": "benchmarks.waiting plain limit1-long limit10 tenant retry --cap 10",
     "rates": "benchmarks.rates",
     "steps": "benchmarks.steps",
+    "output": "benchmarks.output",
     "finished": "benchmarks.finished",
     "relay": "benchmarks.relay --messages 10000 --memory",
     "isolated": "benchmarks.isolated --jobs 4000",

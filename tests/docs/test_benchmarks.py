@@ -8,10 +8,11 @@ import re
 import shutil
 import subprocess
 import sys
+from collections import defaultdict
 
 import pytest
 
-from benchmarks import page, publish, sections
+from benchmarks import output, page, publish, sections
 from benchmarks.rounds import KINDS
 from benchmarks.shapes.__main__ import Contestant, measure_drain, measure_first_push, read_arguments
 from benchmarks.shapes.drain import SHAPES
@@ -124,3 +125,13 @@ def test_the_drain_of_a_shape_ends_when_its_outcomes_are_written(queue, database
     if name == "plain":
         measure_first_push(found, Contestant("ours"), database.url)
         assert "modules of the queue" in found.as_markdown()
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql")
+def test_the_benchmark_of_output_measures_each_row(fresh_database, monkeypatch):
+    monkeypatch.setattr(output, "PACES", {"a pace": output.Load(jobs=1, values=3, pause=0.01)})
+    monkeypatch.setattr(output, "FOLLOWED", output.Load(jobs=2, values=1, pause=0.5))
+    found, delays = sections.Medians(), defaultdict(list)
+    output.measure(found, delays, "sqlqueue", fresh_database.url, argparse.Namespace(values=40, followers=10))
+    assert (len(found.cells), len(delays["a pace", "sqlqueue"])) == (5, 3)
