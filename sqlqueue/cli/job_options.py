@@ -13,7 +13,7 @@ from sqlqueue._queue import Queue, parts_of
 from sqlqueue.errors import LockTimeout
 
 from ._types import QUEUE
-from .app import Decorator, Failure, open_whole_queue
+from .app import Decorator, Failure, open_queue, open_whole_queue, user_code
 from .output import reserve_stdout
 from .shards import FIRST_ANSWER, HasShards
 
@@ -23,7 +23,9 @@ __all__ = [
     "LIMIT",
     "change_each",
     "joined_ids",
+    "no_such_job",
     "open_with_cutoff",
+    "open_with_jobs",
     "takes_arguments",
     "takes_json",
     "takes_limit",
@@ -97,6 +99,19 @@ def change_each(
         else:
             reasons = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
         raise Failure("; ".join(reasons + locked))
+
+
+def no_such_job(id: int) -> Failure:
+    return Failure(
+        f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed"
+    )
+
+
+def open_with_jobs(*, needs_app: bool = False) -> Queue:
+    queue = open_queue(needs_app=needs_app)
+    with user_code("imports"):
+        parts_of(queue).registry.import_all()
+    return queue
 
 
 def open_with_cutoff[T](read_cutoff: Callable[[QueueDatabase], T], *, needs_app: bool = False) -> tuple[Queue, T]:

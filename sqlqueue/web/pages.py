@@ -22,6 +22,7 @@ from sqlqueue._features.finished.statistics import done_by_queue, period_of, rea
 from sqlqueue._features.steps.children import is_of_join, parent_of
 
 from .chart import RANGES, Range, build_chart
+from .job_output import output_page
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
 from .problems import NotFound
 from .retry_page import retry_page
@@ -175,6 +176,7 @@ PAGES: Mapping[str, Page] = {
     "/jobs": jobs_page,
     "/jobs/counts": job_counts,
     "/jobs/{id:int}": job_page,
+    "/jobs/{id:int}/output": output_page,
     "/failed": failed_page,
     "/failed/{id:int}": job_page,
     "/failed/{id:int}/retry": retry_page,

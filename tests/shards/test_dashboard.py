@@ -18,6 +18,7 @@ from starlette.testclient import TestClient
 from sqlqueue.web import dashboard, shard_pages
 from tests.support.apps import sharded_shop as shop
 from tests.support.internals import report_cache, wait_for_shards
+from tests.support.steps import start
 from tests.support.workers import PATIENCE
 
 pytestmark = pytest.mark.integration
@@ -147,3 +148,15 @@ def test_the_oldest_due_time_is_shown_for_each_queue_and_shard_and_in_total(open
 def test_a_header_is_searched_on_every_shard(open_dashboard, push):
     eu, _, us = (push(shard, headers={"request": id}) for shard, id in (("eu", "r-1"), ("us", "r-2"), ("us", "r-1")))
     assert listed(open_dashboard().get("/admin/jobs", params={"header": "request=r-1"})) == [("eu", eu), ("us", us)]
+
+
+def test_each_shard_has_its_own_output(open_dashboard, deploy):
+    client = open_dashboard()
+    for name in ("eu", "us"):
+        shard = deploy().shard(name)
+        start(shard, lambda context, name=name: context.emit(f"from {name}"), name=name)
+        shard.drain()
+    assert "from us" in client.get(re.search('data-next="(.*?)\\?', client.get("/admin/shards/us/jobs/1").text)[1]).text
+    assert client.get("/admin/jobs/1/output").status_code == 404
+    assert shop.cli("jobs follow 1 --shard us").stdout == "from us\n"
+    assert "name one with --shard" in shop.cli("jobs follow 1", exit_code=2).stderr

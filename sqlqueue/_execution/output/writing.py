@@ -41,7 +41,7 @@ def write_locked(connection: sa.Connection, tables: Tables, runs: Sequence[Handl
         if (output := run.output) is None:  # it has ended meanwhile
             continue
         # Only under the lock: a first write replaces all rows of the job, so it must not miss a line.
-        stored, unstored = output.unstored(is_sensitive=run.is_sensitive)
+        stored, unstored = output.unstored(is_sensitive=run.is_sensitive or run.has_secret_children)
         if unstored:
             groups[run] = unstored
             if not stored:

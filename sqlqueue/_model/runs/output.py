@@ -123,5 +123,5 @@ def items_in(groups: Iterable[Group], after: int = 0, *, logs: bool, hides_secre
     for position, line, is_sensitive in lines_in(groups, after):
         kind, step, at, value, *since = json.loads(line)
         if kind in (VALUE, RESTART) or (logs and kind == LOG):
-            shown = HIDDEN if hides_secrets and is_sensitive and kind == VALUE else value
+            shown = HIDDEN if hides_secrets and is_sensitive and kind != RESTART else value
             yield Output(position, kind, step, shown, since[0] if since else None, datetime.fromtimestamp(at, UTC))
