@@ -39,6 +39,7 @@ nav:
       - guides/isolated.md
       - guides/long-jobs.md
       - guides/steps.md
+      - guides/agents.md
       - guides/workflows.md
       - guides/ordered.md
       - guides/tenants.md

@@ -32,6 +32,7 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
 PACKAGES = {
+    "agent": "AGENT_TEST_URL",
     "fastapi_orders": "ORDERS_TEST_URL",
     "flask_signups": "SIGNUPS_TEST_URL",
     "fulfilment": "FULFILMENT_TEST_URL",
@@ -192,8 +193,9 @@ def test_the_tests_of_the_examples_pass(package, fresh_database, driver, copied,
 
 @pytest.mark.any_database
 @pytest.mark.drivers(ASYNC_DRIVERS)
-def test_the_tests_of_the_async_example_pass(fresh_database, driver, copied, monkeypatch):
-    run_tests_of("fastapi_orders", fresh_database.url_with(driver), copied, monkeypatch)
+@pytest.mark.parametrize("package", ["agent", "fastapi_orders"])
+def test_the_tests_of_the_async_examples_pass(package, fresh_database, driver, copied, monkeypatch):
+    run_tests_of(package, fresh_database.url_with(driver), copied, monkeypatch)
 
 
 @pytest.mark.databases("sqlite", "postgresql")
