@@ -12,11 +12,14 @@ from contextlib import suppress
 from datetime import date
 from types import ModuleType
 from typing import Annotated
+from unittest.mock import Mock
 
 import pytest
+from starlette.testclient import TestClient
 
 from sqlqueue import Fixed, JobContext, Release, Sensitive
 from sqlqueue.middleware import RateLimited
+from sqlqueue.web import dashboard
 from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
 from tests.support.steps import failing, post, send, start, start_async, statuses
 from tests.support.workers import Gate, eventually, working
@@ -265,3 +268,18 @@ def test_plain_words_stay_a_string(shop, typed):
     done("signal", "paid", typed)
     shop.drain()
     assert got == [typed]
+
+
+def test_the_command_and_the_page_show_earlier_tries_and_count_children(shop):
+    child = shop.job(name="child")(lambda: None)
+    call = Mock(side_effect=[OSError("first error"), OSError("second error"), None])
+
+    def flow(context):
+        context.retrying(backoff=Fixed(0)).step("call", call)
+        context.join("all", [child.bind(), child.options(delay=600).bind()])
+
+    id = start(shop, flow)
+    shop.drain()
+    page = TestClient(dashboard(shop, authorize=lambda request: "ann")).get(f"/jobs/{id}").text
+    for shown in (done("jobs", "show", str(id)), page):
+        assert re.search("1 of 2.* children ended.*1 of the step «call» failed.*first error.*was retried.*second error", shown, re.DOTALL)
