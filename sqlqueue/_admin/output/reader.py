@@ -92,7 +92,9 @@ class OutputReader:
 
     def _serve(self) -> None:
         stop = None
-        poll_at = polled_at = least_pause = 0.0
+        poll_at = 0.0
+        polled_at = 0.0
+        least_pause = MIN_PAUSE
         active_at = time.monotonic()
         is_down = False
         while (taken := self._take(poll_at)) is not None:
@@ -120,7 +122,8 @@ class OutputReader:
             if is_down:
                 time.sleep(OUTAGE_PAUSE)
             elif stop is None and any(not request.answer.done() for request in requests):
-                stop = self._stop_listening = threading.Event()
+                stop = threading.Event()
+                self._stop_listening = stop
                 with suppress(RuntimeError):  # no thread can be started
                     start_thread("sqlqueue-follow-listener", self._listen, stop)
             now = time.monotonic()

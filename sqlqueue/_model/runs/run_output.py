@@ -234,7 +234,8 @@ class RunOutput:
             stored = self.stored
             lines = self._lines[:]
         groups = []
-        start = size = 0
+        start = 0
+        size = 0
         for end, line in enumerate(lines, 1):
             size += len(line)
             if size > GROUP_BYTES or end - start == MAX_GROUP_LINES or end == len(lines):
