@@ -22,6 +22,13 @@ from tests.support.workers import PATIENCE, work_off
 
 pytestmark = [pytest.mark.any_database, pytest.mark.usefixtures("directory")]
 log = logging.getLogger("shop")
+SHOP = """
+import signal
+from sqlqueue import Queue
+signal.signal(signal.SIGINT, signal.default_int_handler)  # it is ignored if the tests run in a shell's background
+queue = Queue({url!r})
+queue.job(name="flow")(lambda: None)
+"""
 
 
 @pytest.fixture
@@ -221,9 +228,7 @@ class TestInAProcess:
 
         id = start(queue, flow, keep=60)
         work_off(queue)
-        (tmp_path / "shop.py").write_text(
-            f"from sqlqueue import Queue\nqueue = Queue({database.url!r})\nqueue.job(name='flow')(lambda: None)"
-        )
+        (tmp_path / "shop.py").write_text(SHOP.format(url=database.url))
         with Process(tmp_path, "jobs", "follow", str(id), "--app", "shop").process as process:
             try:
                 assert process.stderr.readline() == f"job {id} is delayed\n"

@@ -28,6 +28,8 @@ type Timeout = float | timedelta | None
 
 MAX_NUMBER = 2**62
 """Ids and positions are below it, and sums with them fit a BIGINT."""
+SIGNAL_CHECK_SECONDS = 0.5
+"""A signal that arrives just as a wait begins does not end it, so Ctrl-C is noticed only after it."""
 
 
 def check_position(after: Position) -> int:
@@ -117,6 +119,9 @@ class Followers:
         while follower.goes_on:
             asked = follower.ask(self._reader)
             try:
+                while not asked.done():
+                    with suppress(TimeoutError):
+                        asked.exception(SIGNAL_CHECK_SECONDS)
                 answer = asked.result()
             finally:
                 asked.cancel()  # after an interruption
