@@ -41,12 +41,13 @@ def prepare(engine: sa.Engine, queue: Queue, rows: int) -> str:
     fill(engine, queue, "jobs", 1, reserved_until=later, available_at=later, attempts=1)
     fill(engine, queue, "failed", 50, name="rare", queue="small")
     for kind, share in (("finished", 0.6), ("failed", 0.1), ("jobs", 0.2)):
-        fill(engine, queue, kind, round(rows * share))
-    tasks = fill(engine, queue, "jobs", round(rows * 0.1), payload=TASK)
+        first = fill(engine, queue, kind, round(rows * share)).stop
+    task = TASK.replace("#", "#".rjust(13 - len(str(first)), "0"))  # so that the oldest has a whole UUID
+    fill(engine, queue, "jobs", round(rows * 0.1), payload=task)
     if engine.dialect.name == "postgresql":
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.exec_driver_sql("VACUUM ANALYZE")
-    return json.loads(TASK.replace("#", str(tasks[0])))["$sqlqueue"]["task"]["id"]
+    return json.loads(task.replace("#", str(first)))["$sqlqueue"]["task"]["id"]
 
 
 def load(client: TestClient, path: str) -> float:

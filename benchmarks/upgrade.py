@@ -19,7 +19,7 @@ from .sections import medians, parse_arguments
 from .servers import BenchServers
 
 DOUBLINGS = 20
-OLDER_TABLES = ("0.3", "0.2", "0.1")  # the releases that need a migration
+OLDER_TABLES = ("1.0", "0.3", "0.2", "0.1")  # the releases whose migrations read the jobs
 
 
 def measure(release: str, database: Database, doublings: int) -> float:

@@ -139,7 +139,7 @@ def test_an_upgrade_that_is_interrupted_after_each_statement_goes_on(fresh_datab
             except InterruptedError:
                 with engine.connect() as connection:
                     version = recorded_version(connection, "sqlqueue_", None)
-                if version == migrations.VERSION:  # MySQL and MariaDB commit each step
+                if (version or 0) >= 4:  # MySQL and MariaDB commit each step
                     assert Worker(queue, queues=["unused"], stop_when_empty=True).run() == 0
                 else:
                     with pytest.raises(UnusableDatabase, match="sqlqueue migrate"):

@@ -54,7 +54,8 @@ def test_the_upgrade_keeps_a_job_and_satisfies_the_doctor(directory: Path, versi
         migrations.upgrade(Operations(MigrationContext.configure(connection)), version)
     with shop.queue.begin() as session:
         shop.place_order(session, "ann@example.com")
-    migrate, doctor = calls_of_sqlqueue("docs/operations/upgrading.md")
+    from_1_0, migrate, doctor = calls_of_sqlqueue("docs/operations/upgrading.md")
+    assert from_1_0 == migrate
     assert f"version {migrations.VERSION}" in run(*migrate).output
     # A command closes its queue. Here the worker shares it, and a connection in use would be left to the garbage collector.
     with patch.object(shop.queue, "close"), working(shop.queue):
