@@ -8,8 +8,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from . import VERSION, _citus, record_version, v5
+from . import VERSION, _citus, record_version
 from ._catalog import qualified
+lazy from . import v5
 
 # A claim updates its row, and free space lets the new row version stay on the same page. Vacuum must run often enough
 # to keep dead rows in proportion to the backlog, not to all jobs that have ever passed through.
@@ -30,8 +31,7 @@ def complete_create_all(jobs: sa.Table, controls: sa.Table, tables: Sequence[sa.
         sa.event.listen(jobs.metadata, "after_create", partial(_on_citus, _citus.add_triggers, jobs))
         sa.event.listen(jobs.metadata, "before_drop", partial(_on_citus, _citus.drop_triggers, jobs))
         for table in tables:
-            if table.name.removeprefix(jobs.name.removesuffix("jobs")) in v5.JOB_TABLES:
-                sa.event.listen(table, "after_create", _index_tasks)
+            sa.event.listen(table, "after_create", partial(_index_tasks, jobs.name.removesuffix("jobs")))
         for target in (jobs.metadata, *tables):
             sa.event.listen(target, "after_create", partial(_revoke_api_roles, jobs, tables))
     if not sa.event.contains(controls, "after_create", _record_version):
@@ -46,11 +46,11 @@ def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> 
     record_version(connection.execute, connection.dialect.name, VERSION, prefix, connection.schema_for_object(controls))
 
 
-def _index_tasks(table: sa.Table, connection: sa.Connection, **_: Any) -> None:
+def _index_tasks(prefix: str, table: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
     Create a table's index of tasks. The metadata lacks it, as autogenerate would add it on every kind of database.
     """
-    if connection.dialect.name in v5.TASK_KEYS:
+    if connection.dialect.name in v5.TASK_KEYS and table.name.removeprefix(prefix) in v5.JOB_TABLES:
         statement = v5.task_index_ddl(connection.dialect, table.name, connection.schema_for_object(table))
         connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call]  # SQLAlchemy's
 
