@@ -107,9 +107,9 @@ def measure(found: Medians, delays: Delays, contestant: str, url: str, asked: ar
     named = sa.make_url(url).update_query_dict({"application_name": FOLLOWER_NAMES[0]}).render_as_string(hide_password=False)
     with started(contestant, url, "write") as writers, started(contestant, named, "follow") as followers:
         follow_live(writers, followers, WARM_UP, WARM_UP.jobs).result(PATIENCE)
-        for jobs, who in ((1, "one job"), (MANY_JOBS, f"{MANY_JOBS} jobs at once")):
+        for jobs, values, who in ((1, asked.values, "one job"), (MANY_JOBS, asked.each, f"{MANY_JOBS} jobs at once")):
             for padding, size in ((0, "short values"), (LARGE, "values of 1 kB")):
-                load = Load(jobs, max(asked.values // jobs, 1), padding)
+                load = Load(jobs, values, padding)
                 found.add(f"{size}, {who} (values/s)", contestant, values_per_second(writers, followers, load))
         for pace, load in PACES.items():
             delays[pace, contestant] += follow_live(writers, followers, load, 1).result(PATIENCE)
@@ -119,7 +119,8 @@ def measure(found: Medians, delays: Delays, contestant: str, url: str, asked: ar
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.output", description=__doc__)
-    parser.add_argument("--values", type=int, default=3000, help="that are written for each figure of speed")
+    parser.add_argument("--values", type=int, default=1000, help="that one job writes alone")
+    parser.add_argument("--each", type=int, default=150, help=f"values that each of {MANY_JOBS} jobs writes")
     parser.add_argument("--followers", type=int, default=1000, help=f"of {FOLLOWED.jobs} jobs, in one process")
     asked = parse_arguments(parser)
     python_of("dbos")  # fail early if it cannot be installed

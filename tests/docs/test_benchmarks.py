@@ -133,5 +133,5 @@ def test_the_benchmark_of_output_measures_each_row(fresh_database, monkeypatch):
     monkeypatch.setattr(output, "PACES", {"a pace": output.Load(jobs=1, values=3, pause=0.01)})
     monkeypatch.setattr(output, "FOLLOWED", output.Load(jobs=2, values=1, pause=0.5))
     found, delays = sections.Medians(), defaultdict(list)
-    output.measure(found, delays, "sqlqueue", fresh_database.url, argparse.Namespace(values=40, followers=10))
+    output.measure(found, delays, "sqlqueue", fresh_database.url, argparse.Namespace(values=40, each=2, followers=10))
     assert (len(found.cells), len(delays["a pace", "sqlqueue"])) == (5, 3)
