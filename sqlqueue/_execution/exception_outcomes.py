@@ -190,8 +190,10 @@ def _with_steps(failure: Failure, names: Sequence[str]) -> Failure:
 
 
 def _released(delivery: Delivery, error: BaseException, delay: float) -> Outcome:
-    if type(error) is Suspended:  # not too late for its deadline: the wait may end early
-        return Outcome(Status.RELEASED, delay, note=str(error), wait=error.wait)
+    if type(error) is Suspended:
+        outcome = Outcome(Status.RELEASED, delay, note=str(error), wait=error.wait, throttle=error.wait.throttle)
+        # Other waits may end early, and a parked job would not notice its deadline.
+        return outcome if outcome.throttle is None else fail_if_too_late(delivery, outcome)
     if type(error) is Throttled:
         return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=str(error), throttle=error.throttle))
     return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))

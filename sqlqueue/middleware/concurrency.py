@@ -12,7 +12,7 @@ from sqlqueue._features.waiting.old_snapshots import SnapshotWatch
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, seconds
 from sqlqueue._model.deliveries.delivery import Limit
 from sqlqueue._model.deliveries.outcomes import Release
-from sqlqueue._model.jobs.options import MIN_DURATION, AnyKey, Key, check_key
+from sqlqueue._model.jobs.options import MIN_DURATION, AnyKey, Key, Number, check_key
 from sqlqueue._model.key_kinds import SUFFIX_LENGTH, KeyKind
 from sqlqueue._model.runs.context import JobContext
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
@@ -35,13 +35,14 @@ class ConcurrencyLimit(SharedState):
     is_known_at_claim: bool = True
     """False if the key depends on what outer middleware does, or blocked jobs are not parked."""
 
-    def __init__(self, limit: int, key: AnyKey | None) -> None:
+    def __init__(self, limit: int | Number, key: AnyKey | None) -> None:
         self._limit = limit
         self._key = key
 
     def limit_of(self, context: JobContext) -> Limit:
         key = key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH)
-        return Limit(key, self._limit, self.expire_after, is_shared=not callable(self._key))
+        size = self._limit if isinstance(self._limit, int) else self._limit(context)
+        return Limit(key, size, self.expire_after, not callable(self._key), may_change=callable(self._limit))
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:

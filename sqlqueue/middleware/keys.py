@@ -65,8 +65,11 @@ class Throttling(SharedState):
         self._settings = settings
         self._key: AnyKey | None = None if key is None else check_key(key, "key")
 
+    def key_for(self, context: JobContext) -> str:
+        return key_of(self._settings.key, self._key, context)
+
     def throttle_of(self, context: JobContext) -> Throttle:
-        return self._settings._replace(key=key_of(self._settings.key, self._key, context))
+        return self._settings._replace(key=self.key_for(context))
 
     def declared_for(self, name: str) -> list[Throttle]:
         """

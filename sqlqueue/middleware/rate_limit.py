@@ -7,30 +7,39 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import lru_cache, partial
 from itertools import dropwhile, takewhile
-from operator import attrgetter
+from weakref import WeakSet
 
+from sqlqueue._features.steps.records import awaited_rates
 from sqlqueue._model.deliveries.backoff import MAX_DELAY, MAX_DURATION, seconds
 from sqlqueue._model.deliveries.outcomes import Release, Throttled
-from sqlqueue._model.deliveries.throttles import Throttle
-from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer
+from sqlqueue._model.deliveries.throttles import MAX_PERMITS, Throttle, check_permits
+from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer, check_number
 from sqlqueue._model.key_kinds import KeyKind, shared_key, split_key
-from sqlqueue._model.runs.context import JobContext
+from sqlqueue._model.runs.context import JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue.errors import OptionError
 
 from ._asking import PermitDesk
-from .keys import MAX_COUNT, Throttling, jittered, released_in_trouble
+from .keys import Throttling, jittered, released_in_trouble
 
-__all__ = ["RateLimited", "RateOfEachWorker"]
+__all__ = ["RateLimited", "RateOfEachWorker", "changing_rates"]
 
 PERMIT_SECONDS = 0.25  # seconds after which a permit that was not used is given up
 ASK_AGAIN_AFTER = 0.1
+SHARED_KEY = (
+    "two different rate limits of this job have the same key, so they would count each other's permits: "
+    "give each its own, as in key=lambda context: f'tokens:{tenant(context)}'"
+)
+
+changing_rates: WeakSet[RateLimited] = WeakSet()
+"""All of this process whose `limit` or `burst` is a function. One that only `acquire` uses is in no job's options."""
 
 
 class RateLimited(Throttling):
     """
-    Limit jobs of the same key to a rate of `limit` starts in a period, across all workers.
+    Limit jobs of the same key to a rate of `limit` permits in a period, across all workers. A start takes one.
 
     Starts are spaced evenly, one every `per / limit`. After a pause up to `burst` jobs may start at once. So in any `t`
     seconds, by the database's clock, at most `burst + t * limit / per` jobs get a permit. No handler starts before its
@@ -41,12 +50,16 @@ class RateLimited(Throttling):
 
     Rate limits that stand next to each other in the middleware give a job all their permits at once, or none.
 
+    `limit`, `burst` and `cost` may be functions of the context. The newest answer for a key holds.
+
     Args:
-        limit: the number of starts in a period, 1 to 1,000,000.
+        limit: the number of permits in a period, 1 to 1,000,000,000.
         per: the period, in seconds or as a timedelta, at most 30 days.
         key: a string, or a function of the context. Jobs that share a key should have the same rate. By default each
             job name has its own.
-        burst: how many may start at once, 1 to 1,000,000.
+        burst: how many permits are saved up in a pause, 1 to 1,000,000,000.
+        cost: how many permits a start takes, 0 or more. A job that costs more than `burst` starts when that many are
+            saved up, and leaves a debt. Nothing starts while there is a debt.
 
     Example:
         `@queue.job(middleware=[RateLimited(100, per=60, key="mail-service", burst=10)])`
@@ -54,25 +67,55 @@ class RateLimited(Throttling):
 
     def __init__(
         self,
-        limit: int,
+        limit: int | Callable[[JobContext], int],
         per: float | timedelta,
         key: str | Callable[[JobContext], str | int | Key] | Key | None = None,
         *,
-        burst: int = 1,
+        burst: int | Callable[[JobContext], int] = 1,
+        cost: float | Callable[[JobContext], float] = 1,
     ) -> None:
-        for name, value in (("limit", limit), ("burst", burst)):
-            check_integer(value, name, most=MAX_COUNT)
-        length = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
-        # Rounded up, so that the limit is never exceeded.
-        interval = timedelta(microseconds=math.ceil(length * 1_000_000 / limit))
-        if burst * interval.total_seconds() > MAX_DURATION:
-            raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
-        super().__init__(Throttle(KeyKind.RATE, interval, burst), key)
+        self._limit = check_number(limit, "limit", partial(check_integer, most=MAX_PERMITS))
+        self._burst = check_number(burst, "burst", partial(check_integer, most=MAX_PERMITS))
+        self._cost = check_number(cost, "cost", check_permits)
+        self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
+        self._may_change = callable(limit) or callable(burst)
+        self._is_fixed = not (self._may_change or callable(cost))
+        numbers = (1, 1) if self._may_change else (self._limit, self._burst)  # `throttle_of` has the real ones
+        super().__init__(_settings(*numbers, self._per), key)
         self._desk = PermitDesk()
+        if self._may_change:
+            changing_rates.add(self)
+
+    def throttle_of(self, context: JobContext) -> Throttle:
+        settings = self._settings
+        key = self.key_for(context)
+        if self._may_change:
+            limit, burst = (number(context) if callable(number) else number for number in (self._limit, self._burst))
+            settings = _settings(limit, burst, self._per)
+        return Throttle(key, settings.interval, settings.burst)
 
     def declared_for(self, name: str) -> list[Throttle]:
+        if self._may_change:
+            return []
         (throttle,) = super().declared_for(name)
         return [throttle] if callable(self._key) else [throttle, _with_own_key(throttle)]
+
+    def throttle_in_handler(self, context: JobContext, *, may_reuse: bool) -> Throttle:
+        """
+        The throttle for `JobContext.acquire` and `JobContext.spend`, which call this.
+
+        Args:
+            may_reuse: an earlier answer of this run will do.
+        """
+        run = run_of(context)
+        assert run is not None
+        known = {**(run.permits or {}), **(run.rates or {})}
+        if self in known and (may_reuse or self._is_fixed):
+            return known[self].settings
+        throttle = self.throttle_of(context)
+        self._refuse_shared_key(throttle, known)
+        run.rates = {**(run.rates or {}), self: throttle}
+        return throttle
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
@@ -88,12 +131,24 @@ class RateLimited(Throttling):
         if is_layer:
             job.layers = inner[1:]
         throttles = {} if self in passed else self._throttles(context, inner[1:], passed)
-        if set(throttles.values()) <= set(passed.values()):  # an outer rate limit has asked for this one too
-            yield 0.0
-            return
-        with released_in_trouble("its rate limit could not be checked", context):
-            wanted = frozenset(throttles.values()).difference(passed.values())
-            answer = self._desk.ask(store, job.host, wanted, job.delivery)
+        wanted = frozenset(throttles.values()).difference(passed.values())  # an outer one may have asked for it too
+        left = self._request(context, job, store, wanted, is_start=is_layer) if wanted else 0.0
+        if is_layer:
+            job.permits = {**passed, **throttles}
+        yield left
+
+    def _request(
+        self, context: JobContext, job: HandlerRun, store: Store, wanted: frozenset[Throttle], *, is_start: bool
+    ) -> float:
+        delivery = job.delivery
+        if (answer := self._desk.take_from_stock(store, job.host, wanted)) is None:
+            with released_in_trouble("its rate limit could not be checked", context):
+                if is_start and delivery.has_steps:
+                    # It only goes on waiting in `acquire`, for which its start would never leave enough permits.
+                    awaited = store.read(partial(awaited_rates, job_id=delivery.id), autocommit=True)
+                    if not (wanted := frozenset(throttle for throttle in wanted if throttle.key not in awaited)):
+                        return 0.0
+                answer = self._desk.ask(store, job.host, wanted, delivery)
         if answer is None:
             raise Release(jittered(ASK_AGAIN_AFTER))
         left = answer.at - time.monotonic()
@@ -102,9 +157,7 @@ class RateLimited(Throttling):
             raise Throttled(answer.refused_by, left)
         if left < -PERMIT_SECONDS:
             raise Release(jittered(ASK_AGAIN_AFTER))
-        if is_layer:
-            job.permits = {**passed, **throttles}
-        yield max(left, 0.0)
+        return max(left, 0.0)
 
     def _throttles(
         self, context: JobContext, inner: Sequence[object], passed: Mapping[object, Throttle]
@@ -114,16 +167,44 @@ class RateLimited(Throttling):
 
         They are requested together, or the first's permit would be lost whenever the second refuses.
         """
+        if not (inner or passed):
+            return {self: self._for_start(context)}
         adjacent = takewhile(lambda layer: type(layer) is RateLimited, inner)  # a subclass may do anything
-        limiters = [self, *(layer for layer in adjacent if isinstance(layer, RateLimited))]
+        limiters = dict.fromkeys([self, *(layer for layer in adjacent if isinstance(layer, RateLimited))])
+        throttles = {limiter: limiter._for_start(context) for limiter in limiters}  # noqa: SLF001  # of this class
         by_key = {throttle.key: throttle for throttle in passed.values()}
         found: dict[object, Throttle] = {}
         # The slowest limit of a key is stored under the key itself, and the others get keys of their own.
-        for limiter in sorted(dict.fromkeys(limiters), key=attrgetter("_settings.interval"), reverse=True):
-            throttle = limiter.throttle_of(context)
+        for limiter, throttle in sorted(throttles.items(), key=lambda pair: pair[1].interval, reverse=True):
+            limiter._refuse_shared_key(throttle, {**passed, **found}, allows_fixed=True)  # noqa: SLF001  # likewise
             is_second = by_key.setdefault(throttle.key, throttle) != throttle
             found[limiter] = _with_own_key(throttle) if is_second else throttle
         return found
+
+    def _for_start(self, context: JobContext) -> Throttle:
+        throttle = self.throttle_of(context)
+        cost = self._cost(context) if callable(self._cost) else self._cost
+        return throttle if cost == 1 else throttle._replace(cost=cost)
+
+    def _refuse_shared_key(
+        self, throttle: Throttle, known: Mapping[object, Throttle], *, allows_fixed: bool = False
+    ) -> None:
+        """
+        Refuse another rate limit with the same key. Only fixed numbers can name a key of its own.
+        """
+        for other, theirs in known.items():
+            if theirs.key == throttle.key and isinstance(other, RateLimited):
+                are_fixed = self._is_fixed and other._is_fixed  # noqa: SLF001  # of this class
+                if not (allows_fixed and are_fixed) and self._definition != other._definition:  # noqa: SLF001
+                    raise OptionError(SHARED_KEY)
+
+    @property
+    def _definition(self) -> tuple[object, ...]:
+        """
+        Equal for two that the same code has made, as a handler may do for each call.
+        """
+        numbers = (getattr(number, "definition", number) for number in (self._limit, self._burst))
+        return self._per, *numbers
 
 
 class RateOfEachWorker(RateLimited):
@@ -135,6 +216,14 @@ class RateOfEachWorker(RateLimited):
         # A waiting list for each queue, so that a worker can take every job of the lists that it serves.
         key = shared_key(KeyKind.RATE, "", f"{context.name}@{context.queue}")
         return self._settings._replace(key=key, is_per_worker=True)
+
+
+@lru_cache(maxsize=256)
+def _settings(limit: int, burst: int, per: float) -> Throttle:
+    interval = timedelta(microseconds=math.ceil(per * 1_000_000 / limit))  # up, so that the limit is never exceeded
+    if burst * interval.total_seconds() > MAX_DURATION:
+        raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
+    return Throttle(KeyKind.RATE, interval, burst)
 
 
 def _with_own_key(throttle: Throttle) -> Throttle:

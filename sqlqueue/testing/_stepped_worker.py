@@ -66,6 +66,7 @@ class SteppedWorker:
     def drain(self, limit: int | None = None) -> list[JobRun]:
         runs: list[JobRun] = []
         started = 0
+        self.services.changed_limits.run()
         for claim in itertools.count(1):
             deliveries, failed = self._claim(sys.maxsize if limit is None else limit - started)
             runs += failed + (self.work(deliveries) if deliveries else [])

@@ -289,7 +289,8 @@ def test_the_slowest_and_the_largest_rates_do(queue: Queue, observer: Engine, pe
     push(queue, "job")
     assert work_off(queue).counts == {"done": 1}
     assert len(granted(permits(queue, 1000, seconds=30 * 86_400, burst=1))) == 1
-    assert permits(queue, seconds=1e-6, burst=1)[0].wait == pytest.approx(30 * 86_400, abs=60)
+    assert permits(queue, seconds=30 * 86_400, burst=1)[0].wait == pytest.approx(30 * 86_400, abs=60)
+    assert permits(queue, seconds=1e-6, burst=1)[0].wait < 0.001, "the permit that is missing comes at the new rate"
 
 
 def test_permits_that_many_ask_for_at_once_are_given_out_once(queue: Queue) -> None:
@@ -318,17 +319,17 @@ def test_after_a_pause_the_row_may_be_gone(queue: Queue, observer: Engine) -> No
 def test_no_handler_starts_before_its_permit_and_throttling_costs_no_attempt(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    given: dict[int, datetime] = {}
-    delays: list[float] = []
+    given: list[datetime] = []
+    starts: list[datetime] = []
     attempts: list[int] = []
 
     def recorded(connection: Any, tables: Any, jobs: Any, **options: Any) -> list[Permit]:
         answers = take_permits(connection, tables, jobs=jobs, **options)
-        given.update({job.id: permit.at for job, permit in zip(jobs, answers, strict=True) if permit.refused_by is None})
+        given.extend(permit.at for permit in answers if permit.refused_by is None)  # with those of a stock
         return answers
 
     def start(context: JobContext) -> None:
-        delays.append((moment_of(observer) - given[context.id]).total_seconds())
+        starts.append(moment_of(observer))
         attempts.append(context.attempt)
 
     monkeypatch.setattr(asking, "take_permits", recorded)
@@ -337,8 +338,8 @@ def test_no_handler_starts_before_its_permit_and_throttling_costs_no_attempt(
     with working(queue, concurrency=20):
         wait_until_empty(observer, queue)
     assert attempts == [1] * 60
-    assert min(delays) >= 0
-    assert_rate([at.timestamp() for at in given.values()], 0.01, 5)
+    assert all(permit <= start for permit, start in zip(sorted(given)[:60], sorted(starts), strict=True))
+    assert_rate([at.timestamp() for at in given], 0.01, 5)
 
 
 def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -107,6 +107,8 @@ def describe_wait(step: StepInfo) -> str:
     until = "without a timeout" if step.due_at is None else f"until {step.due_at:%Y-%m-%d %H:%M:%S} UTC"
     if step.kind == Kind.SLEEP:
         return f"sleeps in «{step.name}» {until}"
+    if step.kind == Kind.PERMIT:
+        return f"waits for {subject_of(step)}"
     if step.kind == Kind.BACKOFF:
         return f"waits {until} to retry the step «{step.name}»"
     return f"waits for {subject_of(step)} {until}"
@@ -118,8 +120,8 @@ def subject_of(step: StepInfo) -> str:
     """
     if step.mailbox is not None:
         return f"the value «{step.name}» from the mailbox «{step.mailbox}»"
-    noun = {Kind.JOIN.value: "children of", Kind.BACKOFF.value: "retries of"}.get(step.kind, step.kind)
-    return f"the {noun} «{step.name}»"
+    noun = {Kind.JOIN.value: "children of", Kind.BACKOFF.value: "retries of", Kind.PERMIT.value: "permits of"}
+    return f"the {noun.get(step.kind, step.kind)} «{step.name}»"
 
 
 def _time_of(steps: Sequence[StepInfo], event: AttemptError | StepInfo) -> datetime:
@@ -147,7 +149,7 @@ def _step_entry(step: StepInfo, job: JobRecord) -> TimelineEntry:
         title = f"the step «{step.name}» {'was retried' if step.state == 'done' else why_not}"
         return TimelineEntry(step.ended_at, title, "retrying", error=step.error)
     took = format_duration(max((step.ended_at - step.started_at).total_seconds(), 0.0))
-    success = "came" if step.kind in (Kind.SIGNAL, Kind.RECEIVE) else "ended"
+    success = "came" if step.kind in (Kind.SIGNAL, Kind.RECEIVE, Kind.PERMIT) else "ended"
     ending = {"failed": "failed", "timed_out": "timed out"}.get(step.state, success)
     state = "done" if step.state == "done" else "retrying"
     title = f"{subject_of(step)} {ending} after {took}"
@@ -179,7 +181,11 @@ def waits_for_ever(job: JobRecord) -> bool:
     """
     Whether only a signal, a mailbox's value or children can end a job's wait. Its row is then due in a hundred years.
     """
-    return bool(job.waits) and job.deadline is None and all(wait.due_at is None for wait in job.waits)
+    return (
+        bool(job.waits)
+        and job.deadline is None
+        and all(wait.due_at is None and wait.kind != Kind.PERMIT for wait in job.waits)
+    )
 
 
 def format_relative(job: JobRecord, now: datetime) -> str:

@@ -9,6 +9,7 @@ Runs the steps and waits of a handler.
     calls.py            calls the function of a step, in its transaction; retries.py counts its failures
     spans.py            traces each call
     waits.py            sleeps, signals and mailboxes; joins.py has children, and suspending.py ends the run
+    permit_waits.py     the wait for the permits of a rate limit
     inheritance.py      what children take over from their parent
     results.py          a step's result as JSON
     errors.py           which errors are stored, and when they end the job; stored_errors.py has their format

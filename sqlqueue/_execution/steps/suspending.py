@@ -37,6 +37,10 @@ def suspend(run: HandlerRun, waits: Sequence[Suspension]) -> NoReturn:
         mark = Kind.SIGNAL
     elif batches:
         mark = Kind.JOIN
+    # A parked job wakes for nothing else. Beside other waits it asks again when its permits are due.
+    throttle = first.throttle if all(wait.throttle for wait in waits) else None
     progress = None if run.held.progress is None else to_json(asdict(run.held.progress))
     run.held.note(wait_reason=mark, progress=progress)
-    halt(run, Suspended(first._replace(keys=keys, batches=batches), first.ends - run.delivery.clock()))
+    halt(
+        run, Suspended(first._replace(keys=keys, batches=batches, throttle=throttle), first.ends - run.delivery.clock())
+    )

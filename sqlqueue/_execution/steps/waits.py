@@ -1,5 +1,5 @@
 """
-The waits of a handler: for a time, a signal, a value in a mailbox, or children.
+The waits of a handler: for a time, a signal, a value in a mailbox, children, or permits.
 """
 
 from contextlib import suppress
@@ -19,7 +19,7 @@ from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.halting import fail_job
 from sqlqueue._model.runs.handler_run import HandlerRun
-from sqlqueue._model.runs.steps import Kind, WaitRequest, check_wait_time
+from sqlqueue._model.runs.steps import DELAYS, Kind, WaitRequest, check_wait_time
 from sqlqueue._producer.pusher import Pusher
 from sqlqueue.errors import JoinFailed, NotConfigured, OptionError, SignalTimeout
 
@@ -27,6 +27,7 @@ from .drift import warn_of_drift
 from .errors import StepErrors
 from .history import StepHistory
 from .joins import Joins
+from .permit_waits import wait_for_permits
 from .results import StepResults
 from .suspending import StillWaiting
 from .uncommitted import UncommittedSteps
@@ -42,7 +43,7 @@ NEEDS_TABLES = "a job that waits needs the queue's tables, also in inline(): que
 
 class Waits:
     """
-    Performs the waits of one run: `sleep`, `wait_for`, `receive` and `join`.
+    Performs the waits of one run: `sleep`, `wait_for`, `receive`, `join` and `acquire`.
 
     The first call stores when the wait ends, and later runs keep to that time.
     """
@@ -75,12 +76,17 @@ class Waits:
         Raises:
             StillWaiting: it has not ended.
         """
-        if request.kind is Kind.SLEEP and self._run.host.ignores_limits:  # queue.inline() skips all delays
+        if request.kind in DELAYS and self._run.host.ignores_limits:  # queue.inline() skips them
             self._due_at(request, step)
             return None
         if self._run.host.store is None:
             fail_job(self._run, NotConfigured(NEEDS_TABLES))
         is_replay = step.state != WAITING
+        if request.find_throttle is not None:
+            if not is_replay:
+                wait_for_permits(self._run, self._history, step, request.find_throttle)
+                self._uncommitted.halt_if_stopping()
+            return None
         if not step.id:
             step = self._store(request, step._replace(due_at=self._due_at(request, step), mailbox=request.mailbox))
         elif step.mailbox != request.mailbox:

@@ -10,7 +10,15 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, Database, database_of, delete_by_keys, lock_or_insert, now
+from sqlqueue._database import (
+    MAX_IDS_PER_STATEMENT,
+    Database,
+    database_of,
+    delete_by_keys,
+    lock_or_insert,
+    now,
+    read_by_keys,
+)
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._driver.states import PARKED
 from sqlqueue._model.deliveries.delivery import Delivery
@@ -41,6 +49,7 @@ class WaitingLists:
         self._database = database_of(connection.dialect)
         self._locked: set[str] = set()
         self._keyless: dict[str, int] = {}
+        self._costs: dict[str, int] = {}
         self._heads: dict[str, dict[int, str]] = {}
         """By list, the job ids and keys of the waiters that were read or offered."""
         self._obsolete: set[str] = set()
@@ -60,8 +69,21 @@ class WaitingLists:
         locking = _locking(self._tables, self._database)
         return lock_or_insert(self._connection, self._tables.keys, locking, rows, exist=exist)
 
-    def add(self, name: str, job: Delivery) -> None:
-        self.added[name][waiter_key(name, job.priority, job.id)] = job.id
+    def add(self, name: str, job: Delivery, cost: int = 1) -> None:
+        key = waiter_key(name, job.priority, job.id)
+        self.added[name][key] = job.id
+        if cost != 1:
+            self._costs[key] = cost
+
+    def costs(self, name: str, priorities: Mapping[int, int]) -> list[int]:
+        """
+        The permits that these waiters have asked for, in their order. `priorities` is by job id.
+        """
+        keys = [waiter_key(name, priority, id) for id, priority in priorities.items()]
+        found = {
+            row.key: row.cost for row in read_by_keys(self._connection, _costs(self._tables, self._database), keys)
+        }
+        return [1 if (cost := found.get(key)) is None else cost for key in keys]
 
     def add_keyless(self, name: str, job: Delivery) -> None:
         """
@@ -152,8 +174,17 @@ class WaitingLists:
 
     def insert_rows(self) -> None:
         parts = (*self.added.values(), self._keyless)
-        if rows := [{"key": key, "job_id": id} for added in parts for key, id in added.items()]:
+        rows: list[dict[str, Any]] = [{"key": key, "job_id": id} for added in parts for key, id in added.items()]
+        if self._costs:
+            rows = [row | {"count": self._costs.get(row["key"])} for row in rows]
+        if rows:
             self._database.insert_missing(self._connection, self._tables.keys, rows)
+
+
+@built_once
+def _costs(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    return sa.select(keys.key, keys["count"].label("cost")).where(database.among(keys.key))
 
 
 @built_once

@@ -5,6 +5,8 @@ The protocols through which a `HandlerRun` uses objects of the layers above it.
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol
 
+from sqlqueue._model.deliveries.throttles import Throttle
+
 from .steps import StepRunner
 lazy from .run_output import RunOutput
 
@@ -40,6 +42,7 @@ class StepSource(Protocol):
     def has_uncommitted_writes(self) -> bool: ...
     def step_runner(self) -> StepRunner: ...
     def open_output(self) -> RunOutput: ...
+    def spend(self, throttle: Throttle, permits: int, /) -> None: ...
     def await_returned[T](
         self, returned: Coroutine[Any, Any, T], drive: Callable[[Coroutine[Any, Any, T]], Awaitable[T]], /
     ) -> T: ...

@@ -11,6 +11,8 @@ from sqlqueue._features.waiting.gate import Key
 from sqlqueue._features.waiting.gates import concerns_each_worker, may_last
 from sqlqueue._worker.idle.status_query import StatusQuery
 
+from .changed_limits import ChangedLimits
+
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
 REPAIR_EVERY = 1.0
@@ -24,6 +26,7 @@ class Repairer:
     """
 
     _repairs: Repairs
+    _changed_limits: ChangedLimits
     _status_query: StatusQuery
     _clock: Callable[[], float]
     _wake: Callable[[], object]
@@ -49,6 +52,9 @@ class Repairer:
 
         Returns the seconds until the next run if stalls are left, or if the search was slow: it reads every key in use.
         """
+        overview = self._status_query.overview
+        if self._changed_limits.run(None if overview is None else overview.waits_in_use):
+            self._wake()
         stalled = self._stalled or self._search()
         self._stalled = stalled[MAX_PER_RUN:]
         if self._repairs.repair(stalled[:MAX_PER_RUN]):
@@ -62,6 +68,7 @@ class Repairer:
         """
         Repair stalls at first sight, for a worker that may not stay long enough to see them twice.
         """
+        self._changed_limits.run()
         self._repairs.repair(list(self._repairs.find_stalls())[:MAX_PER_RUN])
 
     def _search(self) -> list[Key]:

@@ -35,8 +35,8 @@ def moment(clock: sa.Engine) -> float:
         return float(connection.scalar(sa.select(now())).timestamp())  # type: ignore[union-attr]
 
 
-def recorded(connection: Any, tables: Any, jobs: Any, **options: Any) -> list[Permit]:
-    """Notes which permit each run has."""
+def recorded(connection: Any, tables: Any, jobs: Any, restock: Any, **options: Any) -> list[Permit]:
+    """Notes which permit each run has. So it takes no stock, whose permits belong to no job yet."""
     answers = take_permits(connection, tables, jobs=jobs, **options)
     permits.update({job.id: permit for job, permit in zip(jobs, answers, strict=True)})
     return answers

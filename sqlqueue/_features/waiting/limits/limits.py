@@ -12,7 +12,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT
-from sqlqueue._database.schema import FAR, Query, Tables
+from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import PARKED, Reservation
 from sqlqueue._features.waiting.gate import LIMIT, Blocker, Gate, LockRows, RivalQueries
 from sqlqueue._features.waiting.holds import current_holds
@@ -26,7 +26,7 @@ from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.grace import Grace
 from sqlqueue._model.key_kinds import LOCK, KeyKind, is_limit, split_key, split_suffix
 
-from .limit_rows import has_lease_ended, has_live_lease, read_slots
+from .limit_rows import has_lease_ended, has_live_lease, lock_rows_in_use, read_slots
 
 __all__ = ["Limits"]
 
@@ -146,11 +146,17 @@ class Limits(Gate):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        The waiters behind the limit's successors. Empty if the slot can expire early, or if fair keys share the limit.
+        The waiters behind the limit's successors. Empty if the slot can expire early, if the size can be lowered
+        meanwhile, or if fair keys share the limit.
         """
         (limit,) = delivery.limits
         floor = self._usage[limit.key].floor
-        if floor is None or limit.expire_after < MAX_DELAY or (limit.is_shared and delivery.fair_key is not None):
+        if (
+            floor is None
+            or limit.may_change
+            or limit.expire_after < MAX_DELAY
+            or (limit.is_shared and delivery.fair_key is not None)
+        ):
             return ()
         return self._lists.following(limit.key, count, floor)
 
@@ -261,12 +267,7 @@ class Limits(Gate):
 
     @staticmethod
     def in_use(tables: Tables) -> Query:
-        """
-        A query for the lock row that each limit in use has. The index on expiry finds them: no other key lasts as long.
-        """
-        keys = tables.keys.c
-        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}"), keys.key.not_like(f"{KeyKind.WAITING_LIST}:%")
-        return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(*is_lock)
+        return lock_rows_in_use(tables)
 
     @staticmethod
     def lock_rows(tables: Tables, keys: Collection[str]) -> LockRows:

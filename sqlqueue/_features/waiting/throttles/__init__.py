@@ -8,7 +8,7 @@ Rate limits and circuit breakers, which are both called throttles. They work lik
 5. `wake_policy.py` says how many to wake and when to tick again. `wake_order.py` picks the waiters, as a claim would.
 6. Any worker claims a woken job, which then requests its permit again. So a wrong wakeup never exceeds the limit.
 7. Other workers that park jobs set standby timers, which take over if the first worker stops ticking.
-8. If no timer is left, or a deploy has changed the limit, any worker's repair runs a tick (`throttle_stalls.py`).
+8. If no timer is left, or the limit has changed, any worker's repair runs a tick (`throttle_stalls.py`).
 9. The bucket and a description of the waiting list are rows in the keys table (`throttle_rows.py`).
 10. A per-worker rate, as Celery has, differs: each worker has its own bucket and timer, and ticks inside its claim.
 """

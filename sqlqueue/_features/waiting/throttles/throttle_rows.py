@@ -71,8 +71,8 @@ def lock_state(connection: sa.Connection, tables: Tables, key: str, list_key: st
     """
     Lock the state of a throttle. A missing row is inserted as just expired.
 
-    Returns `key`, `expires_at`, the count as `number`, `owner`, the clock as `moment`, and as `info` the text of the
-    `ListInfo` row with the key `list_key`, which is not locked.
+    Returns `key`, `expires_at`, the count as `number`, `owner`, and the clock as `moment`. The text and count of the
+    `ListInfo` row with the key `list_key`, which is not locked, are `info` and `waiter_cost`.
     """
     for _ in range(TRIES):
         row = connection.execute(_locking_state(tables), {"named": key, "info": list_key}).one_or_none()
@@ -130,13 +130,15 @@ class ListInfo:
     """
 
     throttle: Throttle
-    """The settings of the last request."""
+    """The settings of the last request, with the cost of the next waiter as far as it is known."""
     queue: str
     """A digest of the queue of all its waiters so far, or `SEVERAL`."""
     fair_key: str
     """The same for their fair keys."""
     is_outdated: bool = False
     """A worker's code declares other settings. The next request for a permit corrects the state."""
+    has_costs: bool = False
+    """Some waiter so far has asked for another number of permits than one."""
     woken: int | None = None
     """The last job that was woken."""
     floor: int = 0
@@ -146,7 +148,7 @@ class ListInfo:
 
     @classmethod
     def begin(cls, throttle: Throttle, job: Delivery) -> ListInfo:
-        return cls(throttle, digest_of(job.queue), digest_of(job.fair_key or ""))
+        return cls(throttle, digest_of(job.queue), digest_of(job.fair_key or ""), has_costs=throttle.cost != 1)
 
     @classmethod
     def from_text(cls, key: str, text: str) -> ListInfo:
@@ -162,21 +164,33 @@ class ListInfo:
     def has_several_fair_keys(self) -> bool:
         return self.fair_key == SEVERAL
 
-    def joined_by(self, job: Delivery) -> ListInfo:
+    def with_cost(self, cost: int) -> ListInfo:
+        return replace(self, throttle=self.throttle._replace(cost=cost), has_costs=True)
+
+    def without_next(self) -> ListInfo:
+        """
+        After the next waiter may have left. The lowest cost brings a tick soon, which reads the real one.
+        """
+        return self.with_cost(0) if self.has_costs else self
+
+    def joined_by(self, job: Delivery, cost: int) -> ListInfo:
         alone = ListInfo.begin(self.throttle, job)
         queue = self.queue if self.queue == alone.queue else SEVERAL
         fair_key = self.fair_key if self.fair_key == alone.fair_key else SEVERAL
-        return replace(self, queue=queue, fair_key=fair_key)
+        joined = replace(self, queue=queue, fair_key=fair_key)
+        # It may be next, which the next tick finds out.
+        return joined.with_cost(min(cost, self.throttle.cost)) if self.has_costs or cost != 1 else joined
 
     def to_text(self) -> str:
-        _, interval, burst, is_per_worker = self.throttle
+        _, interval, burst, is_per_worker, _ = self.throttle
         numbers = interval // timedelta.resolution, burst, int(is_per_worker), int(self.is_outdated)
         return json.dumps([*numbers, self.queue, self.fair_key], separators=(",", ":"))
 
     def to_row(self, *, is_forwarded: bool) -> dict[str, Any]:
         job_id = FORWARDED if is_forwarded else self.woken
         row = {"key": info_key(self.throttle.key), "job_id": job_id, "owner": self.to_text()}
-        return row | {"expires_at": INFO_EXPIRY}
+        # Not in the text, of which release 1.0 reads exactly six values.
+        return row | {"expires_at": INFO_EXPIRY, "count": self.throttle.cost if self.has_costs else None}
 
 
 def digest_of(text: str) -> str:
@@ -205,6 +219,8 @@ def infos_in(rows: Iterable[sa.Row[Any]], journal: Journal) -> tuple[dict[str, L
     infos = {}
     for key, row in by_key.items():
         info = ListInfo.from_text(key, row.owner)
+        if row.number is not None:
+            info = info.with_cost(row.number)
         if row.job_id == FORWARDED:
             entry = journal[key]
             infos[key] = replace(info, woken=entry.job_id, floor=int(entry.owner or 0), entry=entry)
@@ -238,13 +254,19 @@ def info_text(tables: Tables) -> sa.Label[str]:
     """
     The text of the `ListInfo` whose key is the parameter `info`.
     """
+    return _of_info(tables, "owner").label("info")
+
+
+def _of_info(tables: Tables, column: str) -> sa.ScalarSelect[Any]:
     infos = tables.keys.alias("infos").c
-    return sa.select(infos.owner).where(infos.key == sa.bindparam("info")).scalar_subquery().label("info")
+    return sa.select(infos[column]).where(infos.key == sa.bindparam("info")).scalar_subquery()
 
 
 def _rows(tables: Tables) -> Query:
     keys = tables.keys.c
-    return sa.select(keys.key, keys.job_id, keys.owner, keys.expires_at, now().label("moment"))
+    return sa.select(
+        keys.key, keys.job_id, keys.owner, keys.expires_at, keys.count.label("number"), now().label("moment")
+    )
 
 
 @built_once
@@ -257,7 +279,7 @@ def _reading(tables: Tables, database: Database, lock: bool) -> Query:
 @built_once
 def _locking_state(tables: Tables) -> Query:
     keys = tables.keys.c
-    query = _rows(tables).add_columns(keys.count.label("number"), info_text(tables))
+    query = _rows(tables).add_columns(info_text(tables), _of_info(tables, "count").label("waiter_cost"))
     return query.where(keys.key == sa.bindparam("named")).with_for_update()
 
 

@@ -10,13 +10,14 @@ import sqlalchemy as sa
 from sqlqueue._database import now
 from sqlqueue._database.schema import Query, Tables, built_once
 from sqlqueue._features.waiting.journal import Journal
+from sqlqueue._model.deliveries.throttles import Throttle
 
-from .throttle_rows import ListInfo, all_infos, digest_of, infos_in, read_next_free
-from .ticks import outdated_throttles, read_woken
+from .throttle_rows import THROTTLE, ListInfo, all_infos, digest_of, infos_in, read_next_free
+from .ticks import long_waits, outdated_throttles, read_woken
 from .timers import ServedQueues, TimerSet
 from .wake_policy import is_near, seconds_to_wait
 
-__all__ = ["stalled_throttles"]
+__all__ = ["rates_with_long_waits", "stalled_throttles"]
 
 
 def stalled_throttles(
@@ -45,11 +46,18 @@ def stalled_throttles(
     found = {}
     for key in sorted(infos, key=next_free.__getitem__):  # most overdue first, as the repair may get to only a few
         throttle = infos[key].throttle
-        if throttle in outdated or is_near(
-            throttle, seconds_to_wait(throttle, next_free[key], moment), timer_set.timing
-        ):
+        if key in outdated or is_near(throttle, seconds_to_wait(throttle, next_free[key], moment), timer_set.timing):
             found[key] = infos[key].woken or 0
     return found
+
+
+def rates_with_long_waits(connection: sa.Connection, tables: Tables, timer_set: TimerSet) -> list[Throttle]:
+    """
+    The stored settings of the rates whose waiters will not soon ask for themselves.
+    """
+    infos, moment = infos_in(connection.execute(all_infos(tables)), Journal(connection, tables, THROTTLE))
+    next_free = read_next_free(connection, tables, infos, timer_set.worker)
+    return [throttle for throttle in long_waits(timer_set, infos, next_free, moment) if not throttle.is_breaker]
 
 
 def _unclaimed_jobs(

@@ -18,7 +18,7 @@ from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.key_kinds import KeyKind, info_key, key_of_list, list_of, split_key
 
-from .permits import first_permit
+from .permits import debt_of, first_permit
 from .throttle_rows import THROTTLE, ListInfo, all_infos, read_infos, read_next_free
 from .throttle_stalls import stalled_throttles
 from .ticks import Tick
@@ -50,6 +50,7 @@ class Throttles(Gate):
         self.ended_timers: list[Timer] = []
         self._lists = WaitingLists(connection, tables)
         self._keys: set[str] = set()
+        self._shortened: set[str] = set()
         self._stored: dict[str, ListInfo] = {}
         self._infos: dict[str, ListInfo] = {}
         self._moment = EARLIEST
@@ -61,6 +62,7 @@ class Throttles(Gate):
         if key is None:
             return ()
         self._lists.discard(list_of(key), ending)
+        self._shortened.add(key)
         return (key,)
 
     def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
@@ -70,16 +72,16 @@ class Throttles(Gate):
         infos, moment = read_infos(self._connection, self._tables, keys, self._journal, lock=True)
         self._moment = max(self._moment, moment)
         self._stored |= infos
-        self._infos |= infos
+        self._infos |= {key: info.without_next() if key in self._shortened else info for key, info in infos.items()}
 
     def park(self, job: Delivery, throttle: Throttle) -> None:
         """
         Park a job that a throttle has refused. Its key must be locked.
         """
         key = throttle.key
-        info = self._infos[key].joined_by(job) if key in self._infos else ListInfo.begin(throttle, job)
+        info = self._infos[key].joined_by(job, throttle.cost) if key in self._infos else ListInfo.begin(throttle, job)
         self._infos[key] = info
-        self._lists.add(list_of(key), job)
+        self._lists.add(list_of(key), job, throttle.cost)
         if info.has_several_fair_keys and not job.fair_key:
             self._lists.add_keyless(list_of(key), job)
         self.blocked[list_of(key)].append(job.id)
@@ -137,7 +139,7 @@ class Throttles(Gate):
                 changed.append(row)
         delete_by_keys(self._connection, table, ended)
         if changed:
-            self._database.insert_missing(self._connection, table, changed, update=("job_id", "owner"))
+            self._database.insert_missing(self._connection, table, changed, update=("job_id", "owner", "count"))
         self._journal.flush()
 
     def _journal_keeps(self, key: str, info: ListInfo) -> bool:
@@ -182,23 +184,29 @@ class Throttles(Gate):
         if key not in infos:
             return Blocker(reason)
         throttle = infos[key].throttle
-        details = _describe(throttle, shows_keys=shows_keys)
         next_free = read_next_free(self._connection, self._tables, infos, worker=None)[key]
+        debt = 0 if is_breaker or throttle.is_per_worker else int(debt_of(throttle, next_free, moment))
+        details = _describe(throttle, "permit" if debt or infos[key].has_costs else "start", shows_keys=shows_keys)
+        if infos[key].has_costs:
+            (cost,) = self._lists.costs(list_of(key), {row["id"]: row["priority"]})
+            details += f", of which it needs {cost:,}"
+        if debt:
+            details += f", with a debt of {debt:,}"
         if not throttle.is_per_worker and seconds_to_wait(throttle, next_free, moment) >= 1:
             at = first_permit(throttle, next_free, moment)
             details += f", {'until' if is_breaker else 'the next at'} {at:%Y-%m-%d %H:%M:%S} UTC"
         return Blocker(f"{reason}: {details}")
 
 
-def _describe(throttle: Throttle, *, shows_keys: bool) -> str:
+def _describe(throttle: Throttle, unit: str, *, shows_keys: bool) -> str:
     seconds = throttle.interval.total_seconds()
     if throttle.is_breaker:
         settings = f"a pause of {seconds:,.10g} s"
     elif seconds < 1:
         rounded = float(f"{1 / seconds:.4g}")  # the interval was rounded up to a microsecond
-        settings = f"{rounded:,.10g} starts a second"
+        settings = f"{rounded:,.10g} {unit}s a second"
     else:
-        settings = f"one start every {seconds:,.10g} s"
+        settings = f"one {unit} every {seconds:,.10g} s"
     if throttle.is_per_worker:
         return f"{settings} on each worker"
     key = split_key(throttle.key)

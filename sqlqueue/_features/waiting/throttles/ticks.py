@@ -2,10 +2,11 @@
 A tick: one transaction that chooses the waiters for the next permits of some throttles, and sets their next timers.
 """
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
+from itertools import chain
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -20,12 +21,22 @@ from sqlqueue._model.key_kinds import key_of_list, list_of
 
 from .throttle_rows import ListInfo, digest_of, read_next_free
 from .timers import ServedQueues, Timer, TimerSet
-from .wake_order import WakeOrder
-from .wake_policy import MAX_WOKEN, PERMIT_TIMEOUT, STANDBY_DELAY, LastTick, TickPlan, Woken, plan_tick, seconds_to_wait
+from .wake_order import RoundRobin, WakeOrder
+from .wake_policy import (
+    GROWTH,
+    MAX_WOKEN,
+    PERMIT_TIMEOUT,
+    STANDBY_DELAY,
+    LastTick,
+    TickPlan,
+    Woken,
+    plan_tick,
+    seconds_to_wait,
+)
 
-__all__ = ["Decision", "Tick", "outdated_throttles", "read_woken"]
+__all__ = ["Decision", "Tick", "long_waits", "outdated_throttles", "read_woken"]
 
-LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether a deploy has changed anything
+LONG_WAIT = 2.0  # seconds. After a shorter wait the next job shows soon enough whether the settings have changed
 
 
 class Decision(NamedTuple):
@@ -72,7 +83,7 @@ class Tick:
         for key, info in ours.items():
             timer = timers.get(key) or Timer(info.throttle, delay=0.0, woken=info.woken)
             last = jobs.get(info.woken or 0)
-            decisions[key] = self._decide(info, timer, next_free[key], last, is_outdated=info.throttle in outdated)
+            decisions[key] = self._decide(info, timer, next_free[key], last, is_outdated=key in outdated)
         return decisions
 
     def _decide(
@@ -110,7 +121,12 @@ class Tick:
         """
         is_per_worker = info.throttle.is_per_worker
         now = self._timer_set.clock()
-        plan = plan_tick(info, next_free, self._moment, woken, last=timer.last, now=now, timing=self._timer_set.timing)
+        costs = self._costs(info, head, timer.rotation)
+        if info.has_costs and (first := next(costs, None)) is not None:
+            info = info.with_cost(first)
+            costs = chain([first], costs)
+        timing = self._timer_set.timing
+        plan = plan_tick(info, next_free, self._moment, woken, last=timer.last, now=now, timing=timing, costs=costs)
         if plan.is_stuck and not is_per_worker:  # the repair can watch only the woken jobs of shared throttles
             stuck = timer._replace(delay=self._stuck_interval, is_stuck=True)
             return Decision(info, stuck if info.queue in self._served else None)
@@ -120,6 +136,24 @@ class Tick:
             plan = TickPlan(self._free_slots, again_in=0.0)
         this_tick = LastTick(now, plan.permits, next_free, plan.expected)
         return self._wake(info, timer._replace(delay=plan.again_in), head, this_tick)
+
+    def _costs(self, info: ListInfo, head: sa.Row[Any], rotation: RoundRobin) -> Iterator[int]:
+        """
+        Yield the costs of the next waiters, one for each start. It reads further ones only on demand.
+        """
+        name = list_of(info.throttle.key)
+        size = self._timer_set.registry.chunk_sizes.get(head.name, 1)
+        paused = self._paused if info.has_several_queues else set()
+        order = WakeOrder(self._connection, self._tables, self._lists, self._timer_set.queues, paused)
+        known = 0
+        count = 2 * size
+        while first := self._lists.first(name, count, info.floor):
+            costs = self._lists.costs(name, order.choose(info, first, rotation)[0])[::size]
+            yield from costs[known:]
+            if len(first) < count or count >= MAX_WOKEN:
+                return
+            known = len(costs)
+            count *= GROWTH
 
     def _wake(self, info: ListInfo, timer: Timer, head: sa.Row[Any], this_tick: LastTick) -> Decision:
         """
@@ -141,7 +175,9 @@ class Tick:
         self._lists.offer(name, priorities)
         ids = list(priorities)
         return Decision(
-            replace(info, woken=ids[-1]), Timer(info.throttle, timer.delay, ids[-1], this_tick, rotation), ids
+            replace(info.without_next(), woken=ids[-1]),
+            Timer(info.throttle, timer.delay, ids[-1], this_tick, rotation),
+            ids,
         )
 
     @cached_property
@@ -168,15 +204,24 @@ def read_woken(connection: sa.Connection, tables: Tables, infos: Iterable[ListIn
 
 def outdated_throttles(
     timer_set: TimerSet, infos: Mapping[str, ListInfo], next_free: Mapping[str, datetime], moment: datetime
-) -> set[Throttle]:
+) -> set[str]:
     """
-    The shared throttles of this worker's queues that have a long wait, and other settings than its code declares.
+    The keys of the throttles that have a long wait, and other settings than this worker's code gives them.
+    """
+    return {throttle.key for throttle in timer_set.find_outdated(long_waits(timer_set, infos, next_free, moment))}
+
+
+def long_waits(
+    timer_set: TimerSet, infos: Mapping[str, ListInfo], next_free: Mapping[str, datetime], moment: datetime
+) -> dict[Throttle, float]:
+    """
+    The seconds that the next waiter has to wait, for the shared throttles of this worker's queues where that is long.
     """
     served = ServedQueues(timer_set.view)
     ours = {key: info for key, info in infos.items() if info.has_several_queues or info.queue in served}
     shared = {key: info.throttle for key, info in ours.items() if not info.throttle.is_per_worker}
     waits = {throttle: seconds_to_wait(throttle, next_free[key], moment) for key, throttle in shared.items()}
-    return timer_set.find_outdated({throttle: wait for throttle, wait in waits.items() if wait > LONG_WAIT})
+    return {throttle.settings: wait for throttle, wait in waits.items() if wait > LONG_WAIT}
 
 
 def _stand_by(timer: Timer, info: ListInfo, next_free: datetime, moment: datetime) -> Timer | None:

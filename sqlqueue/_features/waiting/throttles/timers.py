@@ -9,7 +9,6 @@ import heapq
 import math
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
-from datetime import timedelta
 from typing import NamedTuple
 
 from sqlqueue._model.deliveries.throttles import Throttle
@@ -56,6 +55,8 @@ class WorkerView(NamedTuple):
     """The throttles in its code. If a function computes a throttle's key, the key here is only its kind."""
     notify: Callable[[], object]
     """Tells the claimer that `TimerSet.next_at` has changed."""
+    asks_functions: Callable[[], bool] = bool
+    """Whether its code has rates that only `TimerSet.answers` can judge."""
 
 
 class ServedQueues:
@@ -95,6 +96,10 @@ class TimerSet:
         """A heap, which also has times that no longer apply."""
         self._seen: set[Throttle] = set()
         """The settings that have refused jobs of this worker. Middleware may create a throttle for each run."""
+        self.answers: dict[Throttle, bool | None] = {}
+        """
+        By stored settings, whether a function gives the first waiter other ones. None if no function has that key.
+        """
 
     @property
     def worker(self) -> str | None:
@@ -177,19 +182,20 @@ class TimerSet:
 
     def find_outdated(self, waits: Mapping[Throttle, float]) -> set[Throttle]:
         """
-        The stored throttles whose settings, or whose wait in seconds, do not match this worker's code.
+        The stored throttles whose settings do not match this worker's code, given the seconds that their waiters wait.
 
-        A deploy has probably changed them. That is not certain, so only a job's request may shorten a wait.
+        That only wakes a waiter early. Its request converts the bucket to the settings that it really has.
         """
-        if self.worker is None or not waits:
-            return set()
+        outdated = {stored for stored in waits if self.answers.get(stored)}
+        if self.view is None or self.worker is None or not waits:
+            return outdated
         known = self._known()
-        outdated = set()
+        unasked = False if self.view.asks_functions() else None
         for stored, wait in waits.items():
-            possible = known.of(stored)
-            longest = max((throttle.interval for throttle in possible), default=timedelta()) + 2 * AHEAD_OF_WAITERS
-            if _settings_of(stored) not in possible or wait > longest.total_seconds():
-                outdated.add(stored)
+            if stored.is_breaker or self.answers.get(stored, unasked) is None:
+                is_old_pause = stored.is_breaker and wait > (stored.interval + 2 * AHEAD_OF_WAITERS).total_seconds()
+                if is_old_pause or _settings_of(stored) not in known.of(stored):
+                    outdated.add(stored)
         return outdated
 
     def _known(self) -> _Known:
@@ -214,4 +220,4 @@ class _Known:
 
 
 def _settings_of(throttle: Throttle) -> Throttle:
-    return throttle._replace(key=throttle.kind)
+    return throttle._replace(key=throttle.kind, cost=1)

@@ -10,13 +10,16 @@ of its waiters are woken.
 """
 
 import math
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 from enum import Enum, auto
+from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 from sqlqueue._model.deliveries.throttles import Throttle
 
-from .permits import first_permit
+from .permits import first_permit, time_for
 from .throttle_rows import ListInfo
 
 __all__ = [
@@ -107,7 +110,7 @@ class Timing(NamedTuple):
 
 class TickPlan(NamedTuple):
     permits: int
-    """For how many permits to wake jobs now."""
+    """For how many starts to wake jobs now."""
     again_in: float
     """Seconds from the start of this tick."""
     expected: datetime | None = None
@@ -129,7 +132,15 @@ def is_near(throttle: Throttle, wait: float, timing: Timing) -> bool:
 
 
 def plan_tick(
-    info: ListInfo, next_free: datetime, moment: datetime, woken: Woken, *, last: LastTick, now: float, timing: Timing
+    info: ListInfo,
+    next_free: datetime,
+    moment: datetime,
+    woken: Woken,
+    *,
+    last: LastTick,
+    now: float,
+    timing: Timing,
+    costs: Iterable[int] = (),
 ) -> TickPlan:
     """
     Decide for how many permits a tick wakes jobs, and when the next tick comes.
@@ -138,6 +149,7 @@ def plan_tick(
         next_free: see `permits.py`. For a breaker, the end of its pause.
         moment: the database's time.
         now: the worker's time.
+        costs: if the list has costs, those of its waiters in the order in which they would be woken.
     """
     throttle = info.throttle
     wait = seconds_to_wait(throttle, next_free, moment)
@@ -156,13 +168,30 @@ def plan_tick(
     if is_due:
         are_on_their_way = woken is not Woken.ENDED and since < timing.horizon
         start = max(next_free, last.expected) if are_on_their_way and last.expected else next_free
-        plan = _for_next_permits(throttle, max(start, moment), moment, timing)
+        for_waiters = partial(_for_costs, costs) if info.has_costs else _for_next_permits
+        plan = for_waiters(throttle, max(start, moment), moment, timing)
     if next_free != last.next_free:
         return plan
     # No permit has been taken since the last tick.
     if woken is not Woken.ENDED and since < PERMIT_TIMEOUT:
         return TickPlan(permits=0, again_in=MIN_GAP)
     return TickPlan(min(max(plan.permits, GROWTH * last.permits), MAX_WOKEN), MIN_GAP)
+
+
+def _for_costs(
+    costs: Iterable[int], throttle: Throttle, next_free: datetime, moment: datetime, timing: Timing
+) -> TickPlan:
+    """
+    Wake waiters up to the first whose permits are not near. A cheaper one behind it would take what it is saving up.
+    """
+    count = 0
+    for cost in islice(costs, MAX_WOKEN):
+        at = first_permit(throttle._replace(cost=cost), next_free, moment)
+        if (at - moment).total_seconds() > timing.horizon:
+            break
+        next_free = max(next_free, at) + time_for(cost, throttle)
+        count += 1
+    return TickPlan(count, MIN_GAP, next_free)
 
 
 def _for_next_permits(throttle: Throttle, next_free: datetime, moment: datetime, timing: Timing) -> TickPlan:
