@@ -127,6 +127,22 @@ def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcom
 
     If it is not known which of them is at fault, the outcome is what the first would get alone.
     """
+    outcome = _judge(registry, jobs, raised)
+    if not issubclass(type(raised.error), Release | Retry) or not (reason := _reason_of(raised)):
+        return outcome
+    return replace(outcome, reason=reason, note=outcome.note if outcome.failure else f"{outcome.note}: {reason}")
+
+
+def _reason_of(raised: Raised) -> str:
+    """
+    The reason of a `Release` or `Retry`, unless it may quote a secret.
+    """
+    with contextlib.suppress(BaseException):  # a subclass may do anything
+        return "" if raised.is_sensitive else one_line(raised.error.reason)  # type: ignore[attr-defined]
+    return ""
+
+
+def _judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcome:
     error = raised.error
     fault = raised.fault
     delivery = jobs[0].delivery
@@ -172,7 +188,8 @@ def _failure_of(raised: Raised, reason: Reason) -> Failure:
     failure = Failure.from_exception(error, reason, with_message=with_message)
     if (cause := cause_of(error)) is not error:
         original = Failure.from_exception(cause, reason, with_message=with_message)
-        failure = replace(original, traceback=failure.traceback)
+        message = f"{original.message} ({said})" if (said := _reason_of(raised)) else original.message
+        failure = replace(original, message=message, traceback=failure.traceback)
     if raised.failed_steps and not raised.is_sensitive:  # a name may hold an argument
         failure = _with_steps(failure, raised.failed_steps)
     if raised.advice is not None:

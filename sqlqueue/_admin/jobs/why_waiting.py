@@ -3,6 +3,7 @@ Why a queued job is not running: in full for one job, and in a few words for lis
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import sqlalchemy as sa
@@ -15,8 +16,11 @@ from sqlqueue._database.schema import Tables
 from sqlqueue._driver.states import SUSPENSIONS, Reservation, wait_reason
 from sqlqueue._features.waiting.gates import find_blockers, name_of_gate
 from sqlqueue._features.workflows.nesting import stopped_batches
-from sqlqueue._model.arguments.serialization import HIDDEN
+from sqlqueue._model.arguments.serialization import HIDDEN, from_json
+from sqlqueue._model.deliveries.own_headers import REASON
 from sqlqueue._model.runs.held_job import Progress
+from sqlqueue._model.text.failure import one_line
+from sqlqueue.errors import ArgumentError
 
 from .display import describe_wait, subject_of
 from .records import JobRecord
@@ -67,9 +71,11 @@ def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str 
         waits = [describe_wait(step) for step in job.waits]
         more = f", and has {len(waits) - MAX_WAITS:,} more waits" if len(waits) > MAX_WAITS else ""
         return f"it {', and '.join(waits[-MAX_WAITS:])}{more}" if waits else f"a {what} holds it back until {until}"
-    if job.state == "retrying":
-        return f"it backs off until {until} after attempt {job.attempts}"
-    return f"it is delayed until {until}"
+    with suppress(ArgumentError):  # damaged headers
+        if reason := REASON.read(from_json(row["headers"] or "{}")):
+            return f"its handler has put it back until {until}: {one_line(reason)}"
+    is_retry = job.state == "retrying"
+    return f"it backs off until {until} after attempt {job.attempts}" if is_retry else f"it is delayed until {until}"
 
 
 def with_waits(

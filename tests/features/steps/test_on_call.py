@@ -283,3 +283,16 @@ def test_the_command_and_the_page_show_earlier_tries_and_count_children(shop):
     page = TestClient(dashboard(shop, authorize=lambda request: "ann")).get(f"/jobs/{id}").text
     for shown in (done("jobs", "show", str(id)), page):
         assert re.search("1 of 2.* children ended.*1 of the step «call» failed.*first error.*was retried.*second error", shown, re.DOTALL)
+
+
+def test_the_command_and_the_page_give_a_reason_and_a_debt(shop):
+    tokens = RateLimited(1, per=3600, key="tokens")
+    released = start(shop, lambda context: Release(60, reason="the <b>bank</b> is closed"), name="released")
+    indebted = start(shop, lambda context: (context.spend(tokens, 5000), context.acquire("budget", tokens, cost=3)))
+    shop.drain()
+    client = TestClient(dashboard(shop, authorize=lambda request: "ann"))
+    assert "the <b>bank</b> is closed" in done("jobs", "show", str(released))
+    assert "the &lt;b&gt;bank&lt;/b&gt; is closed" in client.get(f"/jobs/{released}").text
+    for shown in (done("jobs", "show", str(indebted)), client.get(f"/jobs/{indebted}").text):
+        assert "of which it needs 3, with a debt of 4,998" in shown
+        assert "for the permits of «budget»" in shown

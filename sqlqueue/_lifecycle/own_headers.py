@@ -1,5 +1,5 @@
 """
-Stores the findings of jobs in a header, which survives claims and parking.
+Stores the findings of jobs, and why they were put back, in headers. Those survive claims and parking.
 """
 
 from collections.abc import Mapping
@@ -15,26 +15,29 @@ from sqlqueue._model.deliveries.findings import NO_FINDINGS, Findings
 from sqlqueue._model.deliveries.own_headers import FINDINGS
 from sqlqueue.errors import ArgumentError
 
-__all__ = ["store_findings"]
+__all__ = ["findings_entry", "store_own_headers"]
 
 
-def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[int, Findings]) -> None:
+def findings_entry(findings: Findings) -> dict[str, str]:
+    return {FINDINGS.name: "" if findings == NO_FINDINGS else FINDINGS.encode(findings)}
+
+
+def store_own_headers(connection: sa.Connection, tables: Tables, entries: Mapping[int, Mapping[str, str]]) -> None:
     """
-    Write each job's findings into its headers.
+    Set some headers of jobs. One with an empty value is removed.
 
     Args:
-        findings: by the ids of at most 500 jobs that this transaction has locked.
+        entries: by the ids of at most 500 jobs that this transaction has locked.
     """
-    if not findings:
+    if not entries:
         return
     changes = {}
     # A delivery does not show all headers, and a checkpoint may have added one.
     query = _reading(tables, database_of(connection.dialect))
-    for id, text in connection.execute(query, {"ids": sorted(findings)}).all():
+    for id, text in connection.execute(query, {"ids": sorted(entries)}).all():
         with suppress(ArgumentError):  # a damaged row stays as it is
-            headers = from_json(text or "{}") | FINDINGS.entry(findings[id])
-            if findings[id] == NO_FINDINGS:
-                del headers[FINDINGS.name]
+            merged = from_json(text or "{}") | dict(entries[id])
+            headers = {name: value for name, value in merged.items() if entries[id].get(name) != ""}
             changes[id] = to_json(headers) if headers else None
     store_json(connection, tables, "headers", changes)
 
