@@ -15,6 +15,7 @@ from fastapi.sse import EventSourceResponse, ServerSentEvent
 
 from .jobs import answer, approval_key
 from .models import Base, Ticket, engine, queue, sessions
+from .plans import subscriptions
 
 
 @asynccontextmanager
@@ -34,10 +35,13 @@ def page() -> FileResponse:
 
 
 @app.post("/tickets", status_code=201)
-async def ask(question: Annotated[str, Body(embed=True, max_length=2000)]) -> dict[str, str]:
+async def ask(question: Annotated[str, Body(embed=True, max_length=2000)], shop: str = "teapots") -> dict[str, str]:
+    if shop not in subscriptions:
+        raise HTTPException(404)
     ticket_id = uuid4().hex
     async with sessions.begin() as session:
-        pushed = await answer.options(headers={"ticket": ticket_id}).push_async(session, ticket_id, question)
+        job = answer.options(headers={"ticket": ticket_id, "shop": shop}, fair_by=shop)
+        pushed = await job.push_async(session, ticket_id, question)
         session.add(Ticket(id=ticket_id, job_id=pushed.id))
     return {"id": ticket_id}
 

@@ -28,6 +28,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlqueue import Fail, JobContext, SignalTimeout
 
 from .models import Refund, queue
+from .plans import plan_of, shop_of, tokens
 
 __all__ = ["answer", "queue"]
 
@@ -55,12 +56,13 @@ class Turn:
     """The deferred calls. Without any, the answer is complete."""
 
 
-@queue.job(name="answer", keep_log=True, keep=timedelta(days=1))
+@queue.job(name="answer", keep_log=True, keep=timedelta(days=1), limit=lambda context: plan_of(context).at_once, limit_key=shop_of)
 async def answer(context: JobContext, ticket_id: str, question: str) -> None:
     """Each turn is a step, so the model is not asked again after a wait, or after a crash in a later turn."""
     history: list[ModelMessage] = []
     results: dict[str, str] = {}
     for number in range(MAX_TURNS):
+        await context.acquire_async(f"budget {number}", tokens)  # waits while the shop has a debt of tokens
         turn = await context.step_async(f"turn {number}", take_turn, question, history, results)
         if not turn.calls:
             return
@@ -84,6 +86,7 @@ async def take_turn(context: JobContext, question: str, history: list[ModelMessa
                     await pace()
                 case AgentRunResultEvent(result=result):
                     calls = result.output.calls if isinstance(result.output, DeferredToolRequests) else []
+                    context.spend(tokens, result.usage.total_tokens)
                     turn = Turn(result.new_messages(), calls)
     return turn
 

@@ -8,15 +8,15 @@ from sqlalchemy import select
 
 from sqlqueue.testing import Clock
 
-from . import jobs
+from . import jobs, plans
 from .jobs import TEST_ANSWER
 from .models import Refund, queue
 
 type Event = dict[str, Any]
 
 
-def ask(client: TestClient) -> str:
-    return f"/tickets/{client.post('/tickets', json={'question': 'My teapot is broken.'}).json()['id']}"
+def ask(client: TestClient, shop: str = "teapots") -> str:
+    return f"/tickets/{client.post(f'/tickets?shop={shop}', json={'question': 'My teapot is broken.'}).json()['id']}"
 
 
 def decide(client: TestClient, ticket: str, *, is_approved: bool) -> int:
@@ -87,6 +87,21 @@ def test_a_turn_that_fails_halfway_is_restarted(client: TestClient, monkeypatch:
     found = events(client, ticket)
     restart = [event["event"] for event in found].index("restart")
     assert (text_of(found[:restart]), text_of(found[restart:]), refunds()) == ("Thank you ", TEST_ANSWER, ["damaged"])
+
+
+def test_a_shop_that_has_used_up_its_tokens_waits_until_it_upgrades(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(plans.PLANS, "free", plans.Plan(at_once=1, tokens_per_hour=10))
+    free, paying = ask(client, "mugs"), ask(client, "teapots")
+    for ticket in (free, paying):
+        decide(client, ticket, is_approved=True)
+    assert queue.drain().counts == {"released": 1, "done": 1}
+    [waiting] = queue.search("", headers={"shop": "mugs"})
+    assert (waiting.state, waiting.waits_for) == ("blocked", "its rate limit")
+    monkeypatch.setitem(plans.subscriptions, "mugs", "pro")
+    queue.drain()
+    Clock(queue).advance(seconds=1)
+    queue.drain()
+    assert text_of(events(client, free)) == TEST_ANSWER
 
 
 def test_a_cancel_ends_the_stream(client: TestClient) -> None:

@@ -47,6 +47,20 @@ def test_a_tenant_runs_two_exports_at_once_and_blocks_no_other_tenant(shop: Any)
     assert (ran, len(started)) == ([False, True], 4)
 
 
+def test_a_tenant_gets_the_limit_and_the_tokens_of_its_plan(shop: Any, capsys: pytest.CaptureFixture[str]) -> None:
+    names = example("tenants", "class Plan:")
+    names = example("tenants", "def summarize(", names)
+    example("tenants", "def agent(", names)
+    assert capsys.readouterr().out == "turn 0\nturn 1\n"
+    Clock(shop.queue).advance(seconds=21)
+    shop.queue.drain()
+    assert capsys.readouterr().out == "turn 2\n"
+    names["report"].enqueue_now("acme")
+    for _ in range(2):
+        names["summarize"].enqueue_now("acme", 7000)
+    assert [run.status for run in shop.queue.drain()] == ["done", "done", "released"]
+
+
 @pytest.mark.databases("postgresql")
 def test_one_worker_serves_a_schema_for_each_tenant(fresh_database: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DATABASE_URL", fresh_database.url)
