@@ -127,22 +127,6 @@ def judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcom
 
     If it is not known which of them is at fault, the outcome is what the first would get alone.
     """
-    outcome = _judge(registry, jobs, raised)
-    if not issubclass(type(raised.error), Release | Retry) or not (reason := _reason_of(raised)):
-        return outcome
-    return replace(outcome, reason=reason, note=outcome.note if outcome.failure else f"{outcome.note}: {reason}")
-
-
-def _reason_of(raised: Raised) -> str:
-    """
-    The reason of a `Release` or `Retry`, unless it may quote a secret.
-    """
-    with contextlib.suppress(BaseException):  # a subclass may do anything
-        return "" if raised.is_sensitive else one_line(raised.error.reason)  # type: ignore[attr-defined]
-    return ""
-
-
-def _judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outcome:
     error = raised.error
     fault = raised.fault
     delivery = jobs[0].delivery
@@ -151,7 +135,7 @@ def _judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outco
         return Outcome(Status.DISCARDED)
     delay = _asked_delay(error) if issubclass(kind, Release | Retry) else None
     if issubclass(kind, Release) and delay is not None and raised.advice is None:
-        return _released(delivery, error, delay)
+        return _released(delivery, error, delay, _reason_of(raised))
     if issubclass(kind, NotStarted):
         return retry_for_free(registry, jobs, Fault.QUEUE, one_line(str(error)))[0]
 
@@ -179,7 +163,17 @@ def _judge(registry: Registry, jobs: Sequence[HeldJob], raised: Raised) -> Outco
         return Outcome(Status.RETRYING, error.delay or 0.0, failure, note, rewrite=error.rewrite)
     if fault in EXCUSED:
         return retry_for_free(registry, jobs, fault, one_line(failure.last_error), delay=delay)[0]
-    return use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)
+    outcome = use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)
+    return replace(outcome, reason=_reason_of(raised)) if issubclass(kind, Retry) else outcome
+
+
+def _reason_of(raised: Raised) -> str:
+    """
+    The reason of a `Release` or `Retry`, unless it may quote a secret.
+    """
+    with contextlib.suppress(BaseException):  # a subclass may do anything
+        return "" if raised.is_sensitive else one_line(raised.error.reason)  # type: ignore[attr-defined]
+    return ""
 
 
 def _failure_of(raised: Raised, reason: Reason) -> Failure:
@@ -206,14 +200,15 @@ def _with_steps(failure: Failure, names: Sequence[str]) -> Failure:
     return replace(failure, message=f"{place}: {failure.message}" if failure.message else place)
 
 
-def _released(delivery: Delivery, error: BaseException, delay: float) -> Outcome:
+def _released(delivery: Delivery, error: BaseException, delay: float, reason: str) -> Outcome:
     if type(error) is Suspended:
         outcome = Outcome(Status.RELEASED, delay, note=str(error), wait=error.wait, throttle=error.wait.throttle)
         # Other waits may end early, and a parked job would not notice its deadline.
         return outcome if outcome.throttle is None else fail_if_too_late(delivery, outcome)
     if type(error) is Throttled:
         return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=str(error), throttle=error.throttle))
-    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {duration_text(delay)}"))
+    note = f"due again in {duration_text(delay)}" + (f": {reason}" if reason else "")
+    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=note, reason=reason))
 
 
 def _asked_delay(error: BaseException) -> float | None:
