@@ -1,17 +1,20 @@
 """
 Rate limits, circuit breakers and replacing pushes keep their guarantees in the simulation (R1, R2, U1, U2).
-See README.md in this folder.
+So do costs, debts and numbers that change (R2, I3, I4). See README.md in this folder.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from itertools import islice
+from itertools import count, islice
 
 import pytest
 
+from sqlqueue.middleware import RateLimited
+from sqlqueue.middleware.concurrency import ConcurrencyLimit
 from tests.simulation.seeds import new_seeds
-from tests.support.internals import ticks
+from tests.support.internals import take_permits, ticks
+from tests.support.simulation.permits.budget_world import MIXES, BudgetWorld
 from tests.support.simulation.permits.scenarios import SCENARIOS, seeds_of
 from tests.support.simulation.permits.world import PermitWorld
 from tests.support.simulation.world import OLD_SNAPSHOT_SEEDS
@@ -34,10 +37,10 @@ SITUATIONS = (
 )
 
 
-def simulate_until(situations, simulate, seeds):
+def simulate_until(situations, simulate, seeds, world=PermitWorld):
     reached = Counter()
     for seed in seeds:
-        reached += simulate(seed, PermitWorld).history.reached
+        reached += simulate(seed, world).history.reached
         if not (missing := [situation for situation in situations if not reached[situation]]):
             return
     pytest.fail(f"no seed has reached {missing}")
@@ -84,9 +87,10 @@ def test_permits_and_replacements_keep_the_guarantees_with_new_seeds(simulate):
 
 @pytest.mark.release_only
 @pytest.mark.databases("sqlite")
-def test_a_seed_with_permits_replays_exactly(simulate):
+@pytest.mark.parametrize(("world", "seed"), [(PermitWorld, 0), (BudgetWorld, 3)])
+def test_a_seed_with_permits_replays_exactly(simulate, world, seed):
     def trace():
-        return [line for line in simulate(0, PermitWorld).scheduler.trace if " logs: " not in line]
+        return [line for line in simulate(seed, world).scheduler.trace if " logs: " not in line]
 
     assert trace() == trace()
 
@@ -192,3 +196,74 @@ def test_the_checks_notice_faults_in_permits_and_replacements(simulate, monkeypa
     with pytest.raises(AssertionError, match=f"^{complaint}"):  # noqa: PT012
         for seed in islice(seeds_of(scenario), SEEDS_FOR_A_FAULT):
             simulate(seed, PermitWorld)
+
+
+# --- costs, debts and numbers that change
+
+MAIN_BUDGET_SITUATIONS = ("start with a cost after a wait", "acquire with a cost after a wait", "spend", "start under a raised limit")
+BUDGET_SITUATIONS = (
+    *MAIN_BUDGET_SITUATIONS,
+    *(f"{how} with {cost} after a wait" for how in ("start", "acquire") for cost in ("no cost", "a cost above the burst")),
+    *("debt under another plan", "waiters at a raised rate", "replay of acquire", "waiter removed by cancel"),
+    *("death", "freeze", "cut-off", "lost answer, applied"),
+)
+MAX_BUDGET_SEEDS = 10 * len(MIXES)
+
+
+@pytest.mark.slow
+@pytest.mark.databases("sqlite")
+def test_budgets_keep_the_guarantees(simulate):
+    simulate_until(MAIN_BUDGET_SITUATIONS, simulate, range(MIXES.index(max(MIXES, key=len)), MAX_BUDGET_SEEDS, len(MIXES)), BudgetWorld)
+
+
+@pytest.mark.release_only
+def test_budgets_keep_the_guarantees_in_all_situations(simulate, server):
+    simulate_until(BUDGET_SITUATIONS, simulate, range(SEEDS[server.name], SEEDS[server.name] + MAX_BUDGET_SEEDS), BudgetWorld)
+
+
+@pytest.mark.explore
+def test_budgets_keep_the_guarantees_with_new_seeds(simulate):
+    for seed in new_seeds(3 * len(MIXES)):
+        simulate(seed, BudgetWorld)
+
+
+def at_most_one_interval(permits, throttle):
+    return min(permits, 1) * throttle.interval
+
+
+def take_no_permits(connection, tables, throttles, jobs, **options):
+    return take_permits(connection, tables, [one._replace(cost=0) for one in throttles], jobs, **options)
+
+
+def let_free_jobs_pass(self, context, job, store, wanted, *, is_start, request=RateLimited._request):
+    return request(self, context, job, store, wanted, is_start=is_start) if any(one.cost for one in wanted) else 0.0
+
+
+def keep_highest_limit(self, context, limit_of=ConcurrencyLimit.limit_of):
+    return limit_of(self, context)._replace(size=3)
+
+
+THROTTLES = "sqlqueue._features.waiting.throttles"
+NEVER = property(lambda self: False, nothing)
+STRANDED = "I4 jobs are stranded"
+BUDGET_FAULTS = {
+    "each cost counts as one": (("ask",), f"{THROTTLES}.permits.time_for", at_most_one_interval, "R2"),
+    "a job without a cost ignores a debt": (("ask",), "sqlqueue.middleware.RateLimited._request", let_free_jobs_pass, "R2"),
+    "a spend is not booked": (("ask",), "sqlqueue._execution.spending.book_permits", nothing, "R2"),
+    "a new plan forgives a debt": (("ask",), f"{THROTTLES}.permits.debt_of", lambda *arguments: 0, "R2"),
+    "acquire takes nothing": (("ask", "agent"), "sqlqueue._execution.steps.permit_waits.take_permits", take_no_permits, "R2"),
+    "a lowered limit stays": (("export",), "sqlqueue.middleware.concurrency.ConcurrencyLimit.limit_of", keep_highest_limit, "I3"),
+    "a raised rate wakes nobody": (("ask",), "sqlqueue._worker.upkeep.changed_limits.ChangedLimits.run", nothing, STRANDED),
+    "waiters do not save up": (("ask",), f"{THROTTLES}.throttle_rows.ListInfo.has_costs", NEVER, "I4 .* is starved"),
+}
+
+
+@pytest.mark.release_only
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("fault", BUDGET_FAULTS)
+def test_the_checks_notice_faults_in_budgets(simulate, monkeypatch, fault):
+    mix, target, replacement, complaint = BUDGET_FAULTS[fault]
+    monkeypatch.setattr(target, replacement)
+    with pytest.raises(AssertionError, match=f"^{complaint}"):  # noqa: PT012
+        for seed in islice(count(MIXES.index(mix), len(MIXES)), SEEDS_FOR_A_FAULT):
+            simulate(seed, BudgetWorld)

@@ -163,6 +163,7 @@ class World:
         )
         patch.setattr(retry_or_fail, "RESOURCE_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
+        patch.setattr("sqlqueue.middleware.rate_limit.changing_rates.data", set())  # those of other tests would change what a seed does
         patch.setattr(old_snapshots, "BUSY_USES", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
         if self.notifications.are_sent:

@@ -191,4 +191,4 @@ def _is_expiring_state(world: PermitWorld, row: dict[str, object]) -> bool:
     if not key.startswith(("rate:", "exceptions:", "journal:")) or row["expires_at"] is None:
         return False
     is_note = key.startswith("journal:") and world.scenario.has_order_keys  # of a job that was replaced into another order key
-    return virtual(str(row["expires_at"])) < world.scheduler.now + (3600 if is_note else 125)
+    return virtual(str(row["expires_at"])) < world.scheduler.now + (3600 if is_note else world.scenario.longest_state)

@@ -64,6 +64,8 @@ class Scenario:
     replaces: bool = False
     max_unused: float = 0.5
     """For so many of any two seconds, a job may wait although it has its permits and a slot."""
+    longest_state: float = 125
+    """So many seconds after the end, the state of each rate and breaker has expired."""
 
 
 SCENARIOS: dict[str, Callable[[Random], Scenario]] = {}
