@@ -20,7 +20,16 @@ CLASSES = (sa.Engine, sa.Connection, sa.AsyncAdaptedQueuePool, DefaultDialect, S
 METHODS = {name for kind in CLASSES for name, _ in inspect.getmembers_static(kind, inspect.isfunction)}
 CALLBACKS = {"listeners", "parent_listeners", "scopefunc", "shard_chooser", "identity_chooser", "execute_chooser", "_creator"}
 NAMES = METHODS | CALLBACKS | {"_flushing", "_has_events"}
-NOT_PATCHES = {"context.is_disconnect", "delivery.timeout", "own.connection", "usage.size", "wait.connection", "vars(main).update"}
+NOT_PATCHES = {
+    "context.is_disconnect",
+    "delivery.timeout",
+    "own.connection",
+    "span.status",
+    "usage.size",
+    "wait.connection",
+    "work.size",
+    "vars(main).update",
+}
 """These set data or objects that only share a name with a method of SQLAlchemy."""
 
 
