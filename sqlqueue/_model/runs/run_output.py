@@ -85,6 +85,13 @@ class RunOutput:
         self._emitted_after: str | None = None
         self._replayed: Collection[str] | None = None
         """While the handler repeats its kept values: the steps and waits that it passes meanwhile."""
+        self._mark_positions: dict[str, int] = {}
+        """Those of the handler's marks, by step or wait."""
+        self._repeated = 0
+        """The position of the last mark that the replay has come to."""
+        self._held: list[str] = []
+        """What it has emitted since. These may be new values, if a deploy has removed the step of the next mark."""
+        self._held_size = 0
 
     @property
     def has_lines(self) -> bool:
@@ -122,6 +129,11 @@ class RunOutput:
                 while work.marks and not holds(work.mark):
                     work.marks.pop()
                 self.restart(step)
+        for mark in self._works[None].marks:
+            if mark.step is None:
+                self._repeated = mark.position
+            else:
+                self._mark_positions[mark.step] = mark.position
         if (mark := self._works[None].mark).step is not None:
             self._replayed = set(() if mark.after is None else ended[: ended.index(mark.after) + 1])
 
@@ -136,13 +148,16 @@ class RunOutput:
         """
         line = line_of(VALUE, step, text)
         with self._lock:
-            if step is None and self._replayed is not None:
-                return
-            if self._size + len(line) > MAX_BYTES:
+            is_held = step is None and self._replayed is not None
+            if (self._held_size if is_held else self._size) + len(line) > MAX_BYTES:
                 raise ArgumentError(TOO_MUCH)
             if step is None:
                 self._emitted_after = last_step
-            self._last_value = self._add(line, VALUE, step)
+            if is_held:
+                self._held.append(line)
+                self._held_size += len(line)
+            else:
+                self._last_value = self._add(line, VALUE, step)
 
     def log(self, record: dict[str, str], step: str | None) -> None:
         with self._lock:
@@ -167,12 +182,28 @@ class RunOutput:
             if self._size and (step is None or step in self._works):
                 self._note(ERROR, step, error_class)
 
+    def reach_step(self, name: str) -> None:
+        with self._lock:
+            if (position := self._mark_positions.get(name, 0)) > self._repeated:
+                self._repeated = position
+                self._held.clear()
+                self._held_size = 0
+
     def pass_step(self, name: str) -> None:
         if self._replayed is not None and name not in self._replayed:
             self.end_replay()
 
     def end_replay(self) -> None:
-        self._replayed = None
+        """
+        Let the handler's values through. If it has not come to its last mark, the held ones replace those of old runs.
+        """
+        with self._lock:
+            self._replayed = None
+            held, self._held = self._held, []
+            if held and self._works[None].mark.position > self._repeated:
+                self._note(RESTART, None, None, self._repeated)
+                for line in held:
+                    self._last_value = self._add(line, VALUE, None)
 
     def keep_for_step(self, name: str) -> None:
         """

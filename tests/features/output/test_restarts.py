@@ -161,6 +161,31 @@ def test_a_new_step_ends_the_replay(shop):
     assert "from the new code" in told(shop.follow(id))
 
 
+@pytest.mark.parametrize("then", ["ends", "step", "checkpoint"])
+@pytest.mark.parametrize("asks_again", [False, True])
+def test_a_deploy_that_removes_a_wait_loses_no_value_and_doubles_none(shop, asks_again, then):
+    def flow(context):
+        context.emit("begun")
+        context.step("draft", context.emit, "a draft")
+        if asks_again or not is_deployed:
+            context.emit("please approve")
+        if not is_deployed:
+            context.sleep("approval", 60)
+        context.emit("the answer")
+        if then == "step":
+            context.step("save", lambda: None)
+        elif then == "checkpoint":
+            context.checkpoint(1)
+
+    is_deployed = False
+    id = start(shop, flow)
+    shop.drain()
+    is_deployed = True
+    Clock(shop).advance(61)
+    shop.drain().assert_all_done()
+    assert shown(shop.follow(id)) == ["begun", "a draft", *["please approve"] * asks_again, "the answer"]
+
+
 def test_a_retry_from_a_step_restarts_each_forgotten_step_and_the_handler_after_them(shop):
     def flow(context):
         for name in "abc":
