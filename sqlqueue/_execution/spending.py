@@ -1,5 +1,5 @@
 """
-Books the permits of `JobContext.spend`: at once in a thread, and at the latest before an `acquire` or the run's end.
+Books the permits of `JobContext.spend`: at once in a thread, and at the latest when a step or the run ends.
 
 So a handler never waits for the database, and no rollback of its own undoes the booking.
 """
@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from weakref import WeakKeyDictionary, proxy
 
-from sqlqueue._database import first_line, is_temporary
+from sqlqueue._database import DATABASE_ERRORS, first_line, is_temporary
 from sqlqueue._features.waiting.throttles.permits import book_permits
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.logs import log
@@ -21,7 +21,7 @@ from sqlqueue._model.telemetry.tracing import untraced
 from sqlqueue._model.threads import start_thread
 from sqlqueue.middleware._asking import PermitDesk
 
-__all__ = ["bookkeeper_of", "finish_spending"]
+__all__ = ["book_spent", "bookkeeper_of", "finish_spending"]
 
 
 class Bookkeeper:
@@ -75,6 +75,15 @@ class Bookkeeper:
                         self._has_thread = False  # the end of the run tries again, and reports it
                         return
                     time.sleep(RETRY_DELAY)
+
+
+def book_spent(run: HandlerRun) -> None:
+    """
+    Book what a run has spent so far. The write that follows reports an outage.
+    """
+    if run.has_spent:
+        with suppress(*DATABASE_ERRORS):
+            run.shielded(bookkeeper_of(run.host).book)()
 
 
 def finish_spending(run: HandlerRun) -> None:

@@ -59,7 +59,8 @@ class RateLimited(Throttling):
             job name has its own.
         burst: how many permits are saved up in a pause, 1 to 1,000,000,000.
         cost: how many permits a start takes, 0 or more. A job that costs more than `burst` starts when that many are
-            saved up, and leaves a debt. Nothing starts while there is a debt.
+            saved up, and leaves a debt. Nothing starts while there is a debt. Permits are whole, and a function's
+            answer is rounded up, so count money in a small unit.
 
     Example:
         `@queue.job(middleware=[RateLimited(100, per=60, key="mail-service", burst=10)])`
@@ -72,11 +73,13 @@ class RateLimited(Throttling):
         key: str | Callable[[JobContext], str | int | Key] | Key | None = None,
         *,
         burst: int | Callable[[JobContext], int] = 1,
-        cost: float | Callable[[JobContext], float] = 1,
+        cost: int | Callable[[JobContext], float] = 1,
     ) -> None:
         self._limit = check_number(limit, "limit", partial(check_integer, most=MAX_PERMITS))
         self._burst = check_number(burst, "burst", partial(check_integer, most=MAX_PERMITS))
         self._cost = check_number(cost, "cost", check_permits)
+        if not callable(cost) and cost != self._cost:
+            raise OptionError(f"cost must be a whole number, got {cost}: count permits in a smaller unit")
         self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._may_change = callable(limit) or callable(burst)
         self._is_fixed = not (self._may_change or callable(cost))

@@ -4,13 +4,11 @@ The wait of `JobContext.acquire`. A refused job is parked at the rate limit, lik
 
 import time
 from collections.abc import Callable
-from contextlib import suppress
 
 import sqlalchemy as sa
 
-from sqlqueue._database import DATABASE_ERRORS
 from sqlqueue._database.schema import Tables
-from sqlqueue._execution.spending import bookkeeper_of
+from sqlqueue._execution.spending import book_spent
 from sqlqueue._features.steps.records import DONE, Step, end_step, insert_step
 from sqlqueue._features.waiting.throttles.permits import Permit, take_permits
 from sqlqueue._model.arguments.serialization import write_value
@@ -50,9 +48,7 @@ def wait_for_permits(run: HandlerRun, history: StepHistory, step: Step, find_thr
         waiting = step._replace(result=write_value(throttle.key))
         return step if step.id else insert_step(connection, tables, job.id, waiting)
 
-    if run.has_spent:
-        with suppress(*DATABASE_ERRORS):  # the request reports an outage
-            run.shielded(bookkeeper_of(host).book)()
+    book_spent(run)
     history.write(take)
     if permits[0].refused_by is not None:
         ends = job.clock() + max(permits[0].wait, MIN_PAUSE)

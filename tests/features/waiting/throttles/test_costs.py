@@ -46,6 +46,11 @@ class TestCost:
         fleet.push("a:6", "b:4", "c:3", "d:1")
         assert [fleet.work(), fleet.wait(2 * HOUR), fleet.wait(), fleet.wait()] == [["a:6", "b:4"], [], ["c:3"], ["d:1"]]
 
+    @pytest.mark.any_database
+    def test_a_fixed_cost_is_whole(self):
+        with pytest.raises(OptionError, match="cost must be a whole number"):
+            hourly_tokens(cost=0.002)
+
     def test_a_job_above_the_burst_starts_at_a_full_bucket_and_leaves_a_debt(self, fleet):
         fleet.deploy(hourly_tokens(cost=cost_in_label))
         fleet.push("a:1", "huge:25")
@@ -133,6 +138,36 @@ class TestSpend:
             start(shop, lambda context: context.step("ask", ask), max_attempts=2)
         work_off_in_threads(shop)
         assert permits_missing(shop, observer) == 60
+
+    @pytest.mark.parametrize("kind", ["plain", "session", "async", "async session"])
+    def test_it_is_booked_before_the_handler_goes_on_after_its_step(self, shop, observer, kind):
+        """`drain()` has no thread that books. A replay skips the step, so a crash here would forgive the debt."""
+        tokens = hourly_tokens()
+        booked = []
+
+        def ask(context: JobContext) -> None:
+            context.spend(tokens, 30)
+
+        def ask_in_session(context: JobContext, session: Session) -> None:
+            ask(context)
+
+        async def ask_async(context: JobContext) -> None:
+            ask(context)
+
+        async def ask_in_async_session(context: JobContext, session: AsyncSession) -> None:
+            ask(context)
+
+        def flow(context):
+            context.step("ask", ask if kind == "plain" else ask_in_session)
+            booked.append(permits_missing(shop, observer))
+
+        async def async_flow(context):
+            await context.step_async("ask", ask_async if kind == "async" else ask_in_async_session)
+            booked.append(permits_missing(shop, observer))
+
+        start_async(shop, async_flow) if "async" in kind else start(shop, flow)
+        shop.drain().assert_all_done()
+        assert booked == [30]
 
     def test_it_is_booked_while_the_job_runs_and_does_not_wait_for_that(self, shop, observer):
         tokens = hourly_tokens()
@@ -253,6 +288,7 @@ class TestAcquire:
         id = start(shop, lambda context: (context.spend(tokens, 20), context.acquire("more", tokens)), push={"deadline": 60})
         shop.drain()
         assert shop.failed.get(id).reason == "deadline_exceeded"
+        assert "its deadline comes before its rate limit lets it run" in shop.failed.get(id).error_message
 
     @pytest.mark.any_database
     def test_inline_and_a_direct_call_skip_it(self, shop):
