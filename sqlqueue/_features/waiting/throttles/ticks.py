@@ -19,6 +19,7 @@ from sqlqueue._features.waiting.waiting_lists import WaitingLists
 from sqlqueue._model.deliveries.throttles import Throttle
 from sqlqueue._model.key_kinds import key_of_list, list_of
 
+from .permits import is_fast
 from .throttle_rows import ListInfo, digest_of, read_next_free
 from .timers import ServedQueues, Timer, TimerSet
 from .wake_order import RoundRobin, WakeOrder
@@ -111,6 +112,8 @@ class Tick:
             info = replace(info, is_outdated=info.is_outdated or would_run)
         elif timer.is_standby and (later := _stand_by(timer, info, next_free, self._moment)) is not None:
             return Decision(info, later)
+        if is_fast(throttle) and last is not None and key_of_list(last.holder) not in (None, throttle.key):
+            own = own._replace(is_contested=True)
         return self._follow_policy(info, own, head, next_free, _state_of(last, head))
 
     def _follow_policy(
@@ -125,7 +128,7 @@ class Tick:
         if info.has_costs and (first := next(costs, None)) is not None:
             info = info.with_cost(first)
             costs = chain([first], costs)
-        timing = self._timer_set.timing
+        timing = self._timer_set.timing._replace(is_contested=timer.is_contested)
         plan = plan_tick(info, next_free, self._moment, woken, last=timer.last, now=now, timing=timing, costs=costs)
         if plan.is_stuck and not is_per_worker:  # the repair can watch only the woken jobs of shared throttles
             stuck = timer._replace(delay=self._stuck_interval, is_stuck=True)
@@ -176,7 +179,7 @@ class Tick:
         ids = list(priorities)
         return Decision(
             replace(info.without_next(), woken=ids[-1]),
-            Timer(info.throttle, timer.delay, ids[-1], this_tick, rotation),
+            Timer(info.throttle, timer.delay, ids[-1], this_tick, rotation, is_contested=timer.is_contested),
             ids,
         )
 

@@ -40,6 +40,8 @@ class Timer(NamedTuple):
     """How often a standby timer has seen a permit taken although no waiter was woken."""
     is_stuck: bool = False
     """The woken job stays unclaimed. The timer fires seldom, because the repair notices when that ends."""
+    is_contested: bool = False
+    """Another throttle has refused a job that this timer has woken."""
 
 
 class WorkerView(NamedTuple):

@@ -37,6 +37,7 @@ __all__ = [
 
 # In seconds.
 MIN_ADVANCE = 0.05  # jobs are woken at least so long before their first permit
+CONTESTED_ADVANCE = 0.15  # with the gap, as early as a woken job may reserve its permit
 MIN_GAP = 0.05  # between two ticks
 MAX_TICK = 0.1  # caps a tick's measured duration, or jobs would be woken too early to reserve their permits
 PERMIT_TIMEOUT = 0.5  # a woken job has so long to take its permit
@@ -79,13 +80,15 @@ class Timing(NamedTuple):
 
     tick: float = 0.0
     """The seconds that its ticks take."""
+    is_contested: bool = False
+    """Another throttle may refuse the woken jobs. There has to be time to wake others for the same permits."""
 
     @property
     def advance(self) -> float:
         """
         A tick begins so long before the first of its permits.
         """
-        return max(MIN_ADVANCE, 2 * min(self.tick, MAX_TICK))
+        return max(CONTESTED_ADVANCE if self.is_contested else MIN_ADVANCE, 2 * min(self.tick, MAX_TICK))
 
     @property
     def gap(self) -> float:
@@ -198,7 +201,7 @@ def _for_next_permits(throttle: Throttle, next_free: datetime, moment: datetime,
     within_horizon = (moment + timedelta(seconds=timing.horizon) - next_free) // throttle.interval + throttle.burst
     permits = min(max(within_horizon, 0), MAX_WOKEN)
     expected = next_free + permits * throttle.interval
-    # At a slow rate, check soon that the permit was taken, instead of waiting for the next permit.
-    is_slow = throttle.interval.total_seconds() > timing.horizon
-    following = 0.0 if is_slow else seconds_to_wait(throttle, expected, moment)
+    # If a loss is costly or likely, check soon that the permit was taken, instead of waiting for the next permit.
+    checks_soon = timing.is_contested or throttle.interval.total_seconds() > timing.horizon
+    following = 0.0 if checks_soon else seconds_to_wait(throttle, expected, moment)
     return TickPlan(permits, max(following - timing.advance, MIN_GAP), expected)
