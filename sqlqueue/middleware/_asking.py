@@ -21,7 +21,9 @@ from sqlqueue._model.runs.handler_run import Host, Store
 __all__ = ["Answer", "PermitDesk"]
 
 MAX_REMEMBERED = 0.1  # seconds for which a refusal answers other jobs
-STOCK_SECONDS = 0.1  # for which a permit that was taken ahead may be handed out
+STOCK_SECONDS = 0.2  # for which a permit that was taken ahead may be handed out
+STOCK_GROWTH = 16
+MAX_GAP = 1.0  # seconds between the requests for a key, up to which its stock grows
 MAX_STOCK = 500
 MAX_STOCKS = 1000
 
@@ -156,7 +158,9 @@ class PermitDesk:
 
 def _restock(old: _Stock | None, now: float) -> Restock:
     """
-    Return what is left of a stock, and want as many permits as its pace would use, but at most twice as many.
+    Return what is left of a stock, and want twice as many permits as its pace would use.
+
+    A stock that has run out grows whatever the pace. With many keys, it is their queries that slow the jobs down.
     """
     if old is None:
         return NO_RESTOCK
@@ -165,5 +169,6 @@ def _restock(old: _Stock | None, now: float) -> Restock:
         while old.answers.pop():
             unused += 1
     used = old.granted - unused
-    wanted = used * STOCK_SECONDS / max(now - old.asked, STOCK_SECONDS / 2)
-    return Restock(min(int(wanted), MAX_STOCK), unused, old.moment)
+    age = now - old.asked
+    growth = STOCK_GROWTH if not unused and age < MAX_GAP else 2 * STOCK_SECONDS / max(age, STOCK_SECONDS)
+    return Restock(min(int(used * growth), MAX_STOCK), unused, old.moment)

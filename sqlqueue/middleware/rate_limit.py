@@ -2,13 +2,15 @@
 How often jobs may start: `RateLimited`.
 """
 
+import asyncio
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import lru_cache, partial
 from itertools import dropwhile, takewhile
+from typing import Any
 from weakref import WeakSet
 
 from sqlqueue._features.steps.records import awaited_rates
@@ -17,11 +19,11 @@ from sqlqueue._model.deliveries.outcomes import Release, Throttled
 from sqlqueue._model.deliveries.throttles import MAX_PERMITS, Throttle, check_permits
 from sqlqueue._model.jobs.options import MIN_DURATION, Key, check_integer, check_number
 from sqlqueue._model.key_kinds import KeyKind, shared_key, split_key
-from sqlqueue._model.runs.context import JobContext, run_of
+from sqlqueue._model.runs.context import CallNext, JobContext, run_of
 from sqlqueue._model.runs.handler_run import HandlerRun, Store
 from sqlqueue.errors import OptionError
 
-from ._asking import PermitDesk
+from ._asking import Answer, PermitDesk
 from .keys import Throttling, jittered, released_in_trouble
 
 __all__ = ["RateLimited", "RateOfEachWorker", "changing_rates"]
@@ -86,6 +88,7 @@ class RateLimited(Throttling):
         numbers = (1, 1) if self._may_change else (self._limit, self._burst)  # `throttle_of` has the real ones
         super().__init__(_settings(*numbers, self._per), key)
         self._desk = PermitDesk()
+        self._calls_nothing = type(self) is RateLimited and self._is_fixed and not callable(self._key)
         if self._may_change:
             changing_rates.add(self)
 
@@ -128,39 +131,58 @@ class RateLimited(Throttling):
         Raises:
             Release: no permit comes soon.
         """
+        yield self._admit(context, job, store, may_ask=True) or 0.0
+
+    async def _call_async(
+        self, context: JobContext, call_next: CallNext, run: Callable[[Callable[[], Any]], Awaitable[Any]]
+    ) -> Any:
+        """
+        Use a thread only for a query or the application's functions, as it costs more than a short job.
+        """
+        job = run_of(context)
+        if type(self) is not RateLimited or job is None or job.host.store is None or job.host.ignores_limits:
+            return await super()._call_async(context, call_next, run)
+        admit = partial(self._admit, context, job, job.host.store)
+        limiters = (layer for layer in (self, *job.layers) if isinstance(layer, RateLimited))
+        pause = admit(may_ask=False) if all(one._calls_nothing for one in limiters) else None  # noqa: SLF001  # ours
+        if pause is None:
+            pause = await run(partial(admit, may_ask=True))
+        if pause:
+            await asyncio.sleep(pause)
+        return await call_next()
+
+    def _admit(self, context: JobContext, job: HandlerRun, store: Store, *, may_ask: bool) -> float | None:
+        """
+        The seconds until the job may start. None if that takes a query, and it may not ask.
+        """
         inner = list(dropwhile(lambda layer: layer is not self, job.layers))
         is_layer = bool(inner)  # other middleware or the handler may also call it, and needs a permit each time
         passed = (job.permits or {}) if is_layer else {}
-        if is_layer:
-            job.layers = inner[1:]
         throttles = {} if self in passed else self._throttles(context, inner[1:], passed)
         wanted = frozenset(throttles.values()).difference(passed.values())  # an outer one may have asked for it too
-        left = self._request(context, job, store, wanted, is_start=is_layer) if wanted else 0.0
+        if (answer := self._desk.take_from_stock(store, job.host, wanted)) is not None:
+            left = _seconds_until(answer, job)
+        elif not may_ask:
+            return None
+        else:
+            left = self._request(context, job, store, wanted, is_start=is_layer) if wanted else 0.0
         if is_layer:
+            job.layers = inner[1:]
             job.permits = {**passed, **throttles}
-        yield left
+        return left
 
     def _request(
         self, context: JobContext, job: HandlerRun, store: Store, wanted: frozenset[Throttle], *, is_start: bool
     ) -> float:
         delivery = job.delivery
-        if (answer := self._desk.take_from_stock(store, job.host, wanted)) is None:
-            with released_in_trouble("its rate limit could not be checked", context):
-                if is_start and delivery.has_steps:
-                    # It only goes on waiting in `acquire`, for which its start would never leave enough permits.
-                    awaited = store.read(partial(awaited_rates, job_id=delivery.id), autocommit=True)
-                    if not (wanted := frozenset(throttle for throttle in wanted if throttle.key not in awaited)):
-                        return 0.0
-                answer = self._desk.ask(store, job.host, wanted, delivery)
-        if answer is None:
-            raise Release(jittered(ASK_AGAIN_AFTER))
-        left = answer.at - time.monotonic()
-        if answer.refused_by is not None:
-            job.held.note(wait_reason=answer.refused_by.label)
-            raise Throttled(answer.refused_by, left)
-        if left < -PERMIT_SECONDS:
-            raise Release(jittered(ASK_AGAIN_AFTER))
-        return max(left, 0.0)
+        with released_in_trouble("its rate limit could not be checked", context):
+            if is_start and delivery.has_steps:
+                # It only goes on waiting in `acquire`, for which its start would never leave enough permits.
+                awaited = store.read(partial(awaited_rates, job_id=delivery.id), autocommit=True)
+                if not (wanted := frozenset(throttle for throttle in wanted if throttle.key not in awaited)):
+                    return 0.0
+            answer = self._desk.ask(store, job.host, wanted, delivery)
+        return _seconds_until(answer, job)
 
     def _throttles(
         self, context: JobContext, inner: Sequence[object], passed: Mapping[object, Throttle]
@@ -219,6 +241,24 @@ class RateOfEachWorker(RateLimited):
         # A waiting list for each queue, so that a worker can take every job of the lists that it serves.
         key = shared_key(KeyKind.RATE, "", f"{context.name}@{context.queue}")
         return self._settings._replace(key=key, is_per_worker=True)
+
+
+def _seconds_until(answer: Answer | None, job: HandlerRun) -> float:
+    """
+    The time until a job may start.
+
+    Raises:
+        Release: it has got no permit, or is too late for it.
+    """
+    if answer is None:
+        raise Release(jittered(ASK_AGAIN_AFTER))
+    left = answer.at - time.monotonic()
+    if answer.refused_by is not None:
+        job.held.note(wait_reason=answer.refused_by.label)
+        raise Throttled(answer.refused_by, left)
+    if left < -PERMIT_SECONDS:
+        raise Release(jittered(ASK_AGAIN_AFTER))
+    return max(left, 0.0)
 
 
 @lru_cache(maxsize=256)
