@@ -19,6 +19,7 @@ COMMANDS = {
     "fleet": "benchmarks.fleet",
     "waiting": "benchmarks.waiting plain limit1-long limit10 tenant retry --cap 10",
     "rates": "benchmarks.rates",
+    "spare_rates": "benchmarks.spare_rates",
     "steps": "benchmarks.steps",
     "output": "benchmarks.output",
     "finished": "benchmarks.finished",
