@@ -13,7 +13,7 @@ from sqlqueue import Queue
 from sqlqueue.middleware import RateLimited
 from tests.features.waiting.deploys import HOUR, labels
 from tests.support.internals import tables_of
-from tests.support.workers import work_off_in_threads
+from tests.support.workers import eventually, work_off_in_threads
 
 pytestmark = pytest.mark.any_database
 
@@ -117,11 +117,13 @@ def test_permits_that_time_has_replaced_are_not_returned(fleet, observer, clock)
     rate = RateLimited(100, per=1, burst=1000, key="calls")
     fleet.deploy(rate)
     assert run(fleet, 2) == 2
-    threading.Event().wait(0.12)  # the database's time, in which the rate gives more permits than the stock has
+    now = fleet.queue._parts.database.now
+    replaced_at = now() + timedelta(seconds=0.12)  # for the stock of nine
+    eventually(lambda: now() > replaced_at)
     clock.now += 10
     keys = tables_of(fleet.queue).keys
     state = keys.c.key == "rate:/calls"
-    next_free = fleet.queue._parts.database.now().replace(microsecond=0) + timedelta(seconds=8)
+    next_free = now().replace(microsecond=0) + timedelta(seconds=8)
     with observer.begin() as connection:
         connection.execute(keys.update().where(state).values(expires_at=next_free))
     assert run(fleet, 1) == 1
