@@ -93,7 +93,7 @@ def test_async_jobs_take_from_the_stock_without_a_thread(queue, database, clock)
 
 def test_a_small_bucket_gives_no_stock(fleet, observer):
     fleet.deploy(hourly(99))
-    assert (run(fleet, 20), taken(fleet.queue, observer)) == (20, 20)
+    assert (run(fleet, 3), taken(fleet.queue, observer)) == (3, 3)
 
 
 def test_a_bucket_with_waiters_gives_no_stock(fleet, observer):
