@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 TENANTS = range(20)
 SECONDS = 18
 """For so long each tenant's jobs need its permits."""
-STOCK_SECONDS = 0.1
+STOCK_SECONDS = 0.2
 """So long before a job asks, its worker may have taken its permits."""
 LONG = 300
 

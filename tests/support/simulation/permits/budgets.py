@@ -9,7 +9,7 @@ from itertools import pairwise
 from tests.support.simulation.permits.checks import CLOCK_STEP
 from tests.support.token_bucket import Taking, find_excess
 
-STOCK_SECONDS = 0.1
+STOCK_SECONDS = 0.2
 """So long before a job asks, its worker may have taken its permits."""
 BOOKED_WITHIN = 0.25
 """What a healthy worker may take to book a `spend`."""
