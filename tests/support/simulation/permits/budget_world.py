@@ -168,6 +168,7 @@ class BudgetWorld(PermitWorld):
         """The costs of the jobs that were refused, until they get their permits."""
         self.passed_over = Counter()
         """For each of those, how many buckets have gone to jobs behind it."""
+        self.lost_races = set()
         for name in self.tenants:
             self._set_plan(name, 10)
 

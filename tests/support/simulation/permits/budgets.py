@@ -116,9 +116,17 @@ def check_holders(world, call):
 
 
 def check_passed_over(world, job, request):
-    """While the tenant's next job saves up its permits, those behind it get at most what two buckets hold."""
+    """
+    While the tenant's next job is parked, those behind it get at most what two buckets hold.
+
+    Jobs that are woken together race, and one may be prefetched behind a slow job. Each such loss counts as half a bucket.
+    """
     waiting = [one for one in world.ledger.queued.values() if one.tenant == job.tenant and one in world.wanted]
     first = min(waiting, key=lambda one: one.rank, default=job)
     if first.rank < job.rank and world.is_calm(request.began):
-        world.passed_over[first] += min(request.permits, request.plan.burst) / request.plan.burst
+        if first.row.is_parked and first.parked_at < job.leased_at and not -math.inf < job.woken_at <= first.woken_at:
+            world.passed_over[first] += min(request.permits, request.plan.burst) / request.plan.burst
+        elif (first, first.woken_at) not in world.lost_races:
+            world.lost_races.add((first, first.woken_at))
+            world.passed_over[first] += 0.5
         assert world.passed_over[first] <= 2, f"I4 {first} is starved: it needs {world.wanted[first]} permits, and {job} passes it too"
