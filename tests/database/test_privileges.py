@@ -83,7 +83,7 @@ def read(queue, session, job, ids):
     for id in vars(ids).values():
         queue.lookup(id), queue.get(id), queue.arguments(id)
     queue.stats(), queue.job_stats(), queue.find(key="taken", name="kept"), queue.workers(), queue.pending(), queue.size("default")
-    queue.search("awaited")
+    queue.search("awaited"), list(queue.follow(ids.done))
     queue.untaken_signals(), queue.paused(), queue.wait_empty(0), queue.finished.list(), queue.finished.count()
     queue.failed.get(ids.failed), queue.failed.list(), queue.failed.count(), queue.failed.groups()
     queue.batches.get(ids.batch), queue.batches.list(), list(queue.batches.results(ids.batch))
