@@ -98,9 +98,9 @@ class Shop(ExitStack):
             (self.folder / f"hold-{order}").unlink(missing_ok=True)
 
     def finish(self, but=0):
-        """Wait until only so many jobs are left."""
+        """Wait until only so many jobs are left. A list takes two statements, so it can miss a job and the one that this has pushed."""
         deadline = time.monotonic() + self._patience
-        while len(left := self.queue.find()) > but:
+        while len(left := self.queue.find()) > but or not (but or self.queue.wait_empty(0)):
             assert time.monotonic() < deadline, f"jobs are stuck: {left}"
             self._hurry()
             time.sleep(0.05)
