@@ -30,6 +30,7 @@ MAX_PAUSE = 0.25
 OUTAGE_PAUSE = 0.5
 IDLE_SECONDS = 2.0
 LISTEN_PAUSE = 5.0
+CLOSE_SECONDS = 1.0
 
 
 class Answer(NamedTuple):
@@ -66,6 +67,7 @@ class OutputReader:
         self._is_woken = False
         self._thread: threading.Thread | None = None
         self._stop_listening = threading.Event()
+        self._reading = threading.Lock()
 
     def ask(self, page: Page, deadline: float, *, at_once: bool) -> Future[Answer]:
         """
@@ -77,6 +79,7 @@ class OutputReader:
         request = _Request(page, deadline, at_once)
         with self._changed:
             if self._thread is None or not self._thread.is_alive():  # it does not survive a fork
+                self._reading = threading.Lock()
                 self._thread = start_thread("sqlqueue-follow", self._serve)
             if at_once or not self._requests or page[0] in self._announced:
                 self._is_woken = True
@@ -89,6 +92,8 @@ class OutputReader:
         Close the listening connection soon. Followers that remain go on with polls.
         """
         self._stop_listening.set()
+        if self._reading.acquire(timeout=CLOSE_SECONDS):  # a pool does not close a connection that is in use
+            self._reading.release()
 
     def _serve(self) -> None:
         stop = None
@@ -154,11 +159,11 @@ class OutputReader:
         """
         Answer those of the requests for which there is news. Returns whether there was any.
         """
-        pages = {request.page for request in requests if not request.answer.done()}
-        if not pages:
-            return False
         tables = self._database.tables
-        answers = self._database.read(lambda connection: read(connection, tables, pages), autocommit=True)
+        with self._reading:
+            if not (pages := {request.page for request in requests if not request.answer.done()}):
+                return False
+            answers = self._database.read(lambda connection: read(connection, tables, pages), autocommit=True)
         news = {page: answer for page, answer in answers.items() if answer.groups or answer.has_ended}
         for request in requests:
             if request.page in news:

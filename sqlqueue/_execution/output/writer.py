@@ -36,6 +36,8 @@ class OutputWriter:
         self._changed = threading.Condition()
         self._due: set[HandlerRun] = set()
         self._has_thread = False
+        self._writing = threading.Lock()
+        self._taken: set[HandlerRun] = set()
 
     def wake(self, run: HandlerRun, line: object = None) -> None:
         if run in self._due:
@@ -48,13 +50,21 @@ class OutputWriter:
                     start_thread("sqlqueue-output", self._serve)
                     self._has_thread = True
 
+    def await_write(self, run: HandlerRun) -> None:
+        """
+        Wait for a write that has begun for an ended run. It would otherwise use a connection after the worker's end.
+        """
+        if run in self._taken and self._writing.acquire(timeout=RETRY_DELAY):
+            self._writing.release()
+
     def _serve(self) -> None:
         with untraced():
             while runs := self._take():
                 began = time.monotonic()
                 try:
-                    for part in in_groups([run for run in runs if _may_write(run)]):
-                        self._write({run.delivery.id: run for run in part})
+                    with self._writing:
+                        for part in in_groups([run for run in runs if _may_write(run)]):
+                            self._write({run.delivery.id: run for run in part})
                     took = time.monotonic() - began
                     pause = max(INTERVAL - took, min(took, RETRY_DELAY))  # others need the locks too
                 except Exception:  # the worker reports an outage, and the run's own write any other error
@@ -67,9 +77,9 @@ class OutputWriter:
     def _take(self) -> set[HandlerRun]:
         with self._changed:
             self._has_thread = bool(self._changed.wait_for(lambda: self._due, IDLE_SECONDS))
-            runs = self._due
+            self._taken = self._due
             self._due = set()
-            return runs
+            return self._taken
 
     def _write(self, runs: dict[int, HandlerRun]) -> None:
         def write(connection: sa.Connection, tables: Tables) -> dict[HandlerRun, int]:

@@ -4,6 +4,7 @@ V1: each value is seen once and in order, from any position.
 
 import asyncio
 import enum
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
@@ -17,10 +18,13 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, JobContext, JobNotFinished, OptionError, Sensitive, current_job
+from sqlqueue._admin.output import reader
+from sqlqueue._execution.output.writer import OutputWriter
+from sqlqueue.events import JobAttempted
 from tests.support.internals import tables_of
 from tests.support.output import stored, told
 from tests.support.steps import count, start, start_async
-from tests.support.workers import work_off, work_off_in_threads
+from tests.support.workers import PATIENCE, eventually, work_off, work_off_in_threads
 
 
 class Token(pydantic.BaseModel):
@@ -260,3 +264,48 @@ class TestMistakes:
         assert next(items).value == "asking"
         with pytest.raises(JobNotFinished):
             next(items)
+
+
+def test_a_run_does_not_end_before_the_write_that_has_begun_for_it(shop, monkeypatch):
+    """That write would use a connection after the worker has stopped and the queue is closed."""
+    has_begun, is_ending, has_ended = (threading.Event() for _ in range(3))
+    ended_first = []
+
+    def late_write(self, runs, write=OutputWriter._write):
+        has_begun.set()
+        is_ending.wait(PATIENCE)
+        ended_first.append(has_ended.wait(0.3))
+        write(self, runs)
+
+    monkeypatch.setattr(OutputWriter, "_write", late_write)
+    monkeypatch.setattr("sqlqueue._execution.output.writer.RETRY_DELAY", PATIENCE)
+    monkeypatch.setattr("sqlqueue._execution.output.writing.job_logs.discard", lambda run: is_ending.set())
+    shop.on(JobAttempted)(lambda event: has_ended.set())
+    start(shop, lambda context: (context.emit("a"), has_begun.wait(PATIENCE)))
+    work_off_in_threads(shop)
+    eventually(lambda: ended_first)
+    assert ended_first == [False]
+
+
+@pytest.mark.any_database
+def test_a_queue_is_not_closed_before_the_read_of_a_follower_that_has_left(shop, monkeypatch):
+    has_begun, is_closed = threading.Event(), threading.Event()
+    closed_first = []
+
+    def slow_read(*arguments, read=reader.read_answers):
+        has_begun.set()
+        closed_first.append(is_closed.wait(0.3))
+        return read(*arguments)
+
+    async def leave():
+        following = asyncio.ensure_future(anext(shop.follow_async(start(shop, print))))
+        await asyncio.to_thread(has_begun.wait, PATIENCE)
+        following.cancel()
+
+    monkeypatch.setattr(reader, "read_answers", slow_read)
+    monkeypatch.setattr(reader, "CLOSE_SECONDS", PATIENCE)
+    asyncio.run(leave())
+    shop.close()
+    is_closed.set()
+    eventually(lambda: closed_first)
+    assert not any(closed_first)
