@@ -199,7 +199,8 @@ class RunOutput:
         """
         with self._lock:
             self._replayed = None
-            held, self._held = self._held, []
+            held = self._held
+            self._held = []
             if held and self._works[None].mark.position > self._repeated:
                 self._note(RESTART, None, None, self._repeated)
                 for line in held:
