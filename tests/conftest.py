@@ -297,6 +297,13 @@ def job_log_level() -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
+def own_rates() -> None:
+    """Workers read more while a rate with functions exists, as one of an earlier test or of a collected module does."""
+    if module := sys.modules.get("sqlqueue.middleware.rate_limit"):
+        module.changing_rates.clear()
+
+
+@pytest.fixture(autouse=True)
 def closed_engines() -> Iterator[set[Engine]]:
     """Whatever engine a test has connected with is closed after it: psycopg warns of connections that are merely dropped."""
     engines: set[Engine] = set()

@@ -87,7 +87,7 @@ def test_async_jobs_take_from_the_stock_without_a_thread(queue, database, clock)
 
         with shop.begin() as session:
             shop.push_many(session, [call.bind()] * 100)
-        work_off_in_threads(shop, concurrency=1)
+        work_off_in_threads(shop, concurrency=1, async_concurrency=1)  # or many would wait for the first request
     assert sum(thread in loops for thread in threads) > 100
 
 

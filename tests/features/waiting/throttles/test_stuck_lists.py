@@ -4,8 +4,6 @@ Waiters of a rate limit that cannot run hold up no others, cost next to nothing,
 
 from __future__ import annotations
 
-import gc
-
 import pytest
 
 from sqlqueue.middleware import RateLimited
@@ -79,7 +77,6 @@ def test_many_stuck_keys_hold_up_no_other_queue_after_a_restart(fleet, observer,
 
 @pytest.mark.parametrize("worker_is", ["the same", "restarted", "of another queue"])
 def test_the_keys_of_a_paused_queue_cost_less_than_three_statements_a_second(fleet, worker_is):
-    gc.collect()  # the repair reads more while a rate with functions exists, as one of an earlier test may
     fleet.queue.pause("bulk")
     fleet.push("unclaimed", queue="bulk")  # on MySQL and MariaDB any paused job makes each poll a statement longer
     idle = fleet.deploy(by_tenant())
