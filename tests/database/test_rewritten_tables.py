@@ -102,7 +102,7 @@ def test_a_job_goes_on_from_its_checkpoint_and_has_not_lost_its_lease(queue, eng
             context.checkpoint(1)
 
     push(queue, "job")
-    with once_before(engine, "FOR UPDATE", lambda connection: rewrite(connection, "jobs"), skip=1):
+    with once_before(engine, "FOR UPDATE", lambda connection: rewrite(connection, "jobs"), skip=2):
         work_off(queue)
     finish(queue)
     assert [context.lost_because for context in contexts] == [None, None]

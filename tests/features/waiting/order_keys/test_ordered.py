@@ -235,7 +235,7 @@ def test_nothing_is_left_of_a_cancelled_job_whose_worker_has_gone(queue, send, s
         assert seen == []
         assert len(database.committed(stored)) == 2
         Clock(queue).advance(hours=1)
-        worker.maintain(60)
+        worker.maintain(75)  # a sweep's interval with its largest jitter
         worker.advance(3)
     assert seen == ["a 2"]
     assert database.committed(stored) == []
