@@ -71,7 +71,7 @@ class RunOutput:
     """
 
     def __init__(self, on_line: Callable[[Group], object]) -> None:
-        self.stored = 0
+        self.stored: int = 0
         """The position up to which the lines are known to be committed."""
         self.staged = 0
         """The position up to which the last transaction of a step or checkpoint has written them."""
