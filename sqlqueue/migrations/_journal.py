@@ -47,8 +47,9 @@ def restore_rows(connection: sa.Connection, prefix: str, schema: str | None) -> 
             slot = {"job_id": entry.job_id, "owner": entry.owner, "expires_at": entry.expires_at}
             connection.execute(sa.update(keys).where(row).values(slot))
     for row, entry in forwarded(keys, "rate", keys.c.owner == OWNER):
-        counter = {"owner": None, "count": int(entry.owner), "expires_at": entry.expires_at}
-        connection.execute(sa.update(keys).where(row).values(counter))
+        # A breaker's entry has a number, and that of a rate limit its settings.
+        state = {"owner": entry.owner} if " " in entry.owner else {"owner": None, "count": int(entry.owner)}
+        connection.execute(sa.update(keys).where(row).values(**state, expires_at=entry.expires_at))
 
 
 def drop_journal(execute: Callable[[Any], object], prefix: str, schema: str | None) -> None:
