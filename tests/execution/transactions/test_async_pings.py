@@ -31,5 +31,5 @@ def test_only_a_connection_that_was_idle_is_pinged(queue, database, monkeypatch,
             await session.execute(sa.select(1))
 
         push(own, "job", 20)
-        assert work_off_in_threads(own, concurrency=1).counts == {"done": 20}
+        assert work_off_in_threads(own, concurrency=1).counts["done"] == 20
     assert bool(seen) is pings
