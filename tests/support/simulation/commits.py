@@ -277,6 +277,8 @@ class Commit:
         if is_hand_back and job.has_arrived:
             state = "on the broker"
             is_seen = True
+        elif self.thread.name == "tasks" and failure is None and job.unique is not None and job.revoking_since <= self.now:
+            state, reasons = "skipped", ["skipped"]  # a send deletes the revoked holder of its key
         elif not (isinstance(self.process, Worker) or is_hand_back) or (self.thread.name == "steer" and job.is_terminated):
             self.history.reached["terminated"] += self.thread.name == "steer"
             assert failure is not None, f"I1 {job} has vanished"
