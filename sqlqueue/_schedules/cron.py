@@ -4,8 +4,9 @@ Turns cron expressions, as people and other schedulers write them, into what cro
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
-from sqlqueue._model.text.parsing import MONTHS, tidy
+from sqlqueue._model.text.parsing import MONTHS, parse_timezone, tidy
 from sqlqueue.errors import OptionError
 
 __all__ = ["DAYS", "normalize", "split_timezone", "surprises"]
@@ -28,11 +29,22 @@ WORDS = {"month": MONTHS, "weekday": DAYS}
 
 def split_timezone(text: str) -> tuple[str, str | None]:
     """
-    Split a cron string into the expression and the zone of its `CRON_TZ=` or `TZ=` prefix.
+    Split a cron string into the expression and its zone: a `CRON_TZ=` or `TZ=` prefix, or a name at the end.
     """
     text = tidy(text)
     prefix = re.fullmatch(r"(?i)(?:CRON_)?TZ ?= ?(\S+) (.*)", text)
-    return (prefix[2], prefix[1]) if prefix else (text, None)
+    if prefix:
+        return prefix[2], prefix[1]
+    expression, _, last = text.rpartition(" ")
+    return (expression, last) if expression and _is_zone(last) else (text, None)
+
+
+def _is_zone(word: str) -> bool:
+    if re.fullmatch(r"(?i)[a-z]+/[a-z].*", word):  # also with a typo, which gets the error of a zone
+        return True
+    with suppress(OptionError):
+        return word[0].isalpha() and bool(parse_timezone(word))  # a bare offset could be part of the weekdays
+    return False
 
 
 def normalize(expression: str) -> str:

@@ -75,8 +75,8 @@ def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzin
         raise OptionError(
             f"schedule {name}: a cron expression must be a string, got {type_name(cron)}; for an interval use every="
         )
-    expression, prefixed = split_timezone(cron)
-    zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [default]
+    expression, named = split_timezone(cron)
+    zones = [parse_timezone(given) for given in (named, timezone) if given is not None] or [default]
     if str(zones[0]) != str(zones[-1]):
         raise OptionError(
             f"schedule {name}: the expression says {zones[0]} and timezone= says {zones[-1]}: give one of the two"
