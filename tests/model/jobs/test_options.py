@@ -392,3 +392,9 @@ def test_a_common_slip_in_the_decorator_names_its_remedy(option, remedy):
 def test_a_name_in_the_place_of_the_function_is_explained():
     with pytest.raises(RegistrationError, match=r"write @queue.job\(name='send'\)"):
         Queue().job("send")
+
+
+def test_a_class_is_refused_as_a_backoff():
+    for register in (Queue, Queue().job):
+        with pytest.raises(OptionError, match=r"not the class: write Fixed\(…\)"):
+            register(backoff=Fixed)(print)
