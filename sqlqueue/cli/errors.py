@@ -63,8 +63,11 @@ def in_one_line() -> Iterator[None]:
     except SQLAlchemyError as error:
         raise Failure(f"the database cannot be used: {error}") from error
     except (TypeError, ValueError) as error:
-        # Drivers raise these for an option of the URL that they do not know.
         frames = traceback.extract_tb(error.__traceback__)
+        if any(frame.name == "_get_server_version_info" for frame in frames) and "bytes" in str(error):
+            problem = "the database has the encoding SQL_ASCII, in which the driver cannot read text"
+            raise Failure(f"{problem}: use one that is created with ENCODING 'UTF8'") from error
+        # Drivers raise these for an option of the URL that they do not know.
         if not any(frame.name == "connect" and "sqlalchemy" in frame.filename for frame in frames):
             raise
         raise WrongUsage(f"url: the driver does not take these options: {error}") from error
