@@ -13,7 +13,7 @@ from sqlqueue._queue import Queue
 
 from .app import Failure, open_queue, takes_database
 from .job_options import JOB_ID, takes_json, takes_limit
-from .output import add_to_total, format_time, print_fields, print_json, print_table
+from .output import add_to_total, format_time, print_fields, print_json, print_table, say_if_cut
 
 __all__ = ["batches"]
 
@@ -38,10 +38,11 @@ def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     List batches, the newest first.
     """
     found = open_queue().batches.list(unfinished=unfinished, limit=limit + 1)
-    has_more = len(found) > limit
+    is_cut = len(found) > limit
     found = found[:limit]
     if as_json:
-        print_json([asdict(batch) | {"progress": batch.progress} for batch in found])
+        print_json(list(map(_as_json, found)))
+        say_if_cut(is_cut)
         return
     add_to_total("listed", len(found))
     rows = [
@@ -50,15 +51,15 @@ def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     ]
     head = ("id", "name", "state", "ended", "members", "failed", "skipped")
     print_table(head, rows, "no batches", numbers=(0, 3, 4, 5, 6))
-    if has_more:
-        click.echo("there are more: raise --limit")
+    say_if_cut(is_cut)
 
 
 @batches.command()
 @click.argument("id", type=JOB_ID)
 @click.option("--watch", is_flag=True, help="Show a progress bar until the batch has finished.")
+@takes_json
 @takes_database
-def show(id: int, watch: bool) -> None:
+def show(id: int, watch: bool, as_json: bool) -> None:
     """
     Show one batch.
     """
@@ -72,6 +73,9 @@ def show(id: int, watch: bool) -> None:
                 time.sleep(WATCH_PAUSE)
                 batch = _find(queue, id)
             bar.update(batch.total - batch.pending - bar.pos)
+    if as_json:
+        print_json(_as_json(batch))
+        return
     print_fields(
         {
             "id": batch.id,
@@ -107,6 +111,10 @@ def _find(queue: Queue, id: int) -> BatchInfo:
     if batch is None:
         raise Failure(f"there is no batch {id}")
     return batch
+
+
+def _as_json(batch: BatchInfo) -> dict[str, object]:
+    return asdict(batch) | {"progress": batch.progress}
 
 
 def _describe_failures(batch: BatchInfo) -> str:

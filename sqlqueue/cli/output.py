@@ -32,6 +32,7 @@ __all__ = [
     "print_table",
     "printable",
     "reserve_stdout",
+    "say_if_cut",
     "table",
     "terminal_width",
 ]
@@ -178,6 +179,14 @@ def print_table(
     Print a table whose lines are cut to the terminal, or `empty` if it has no rows.
     """
     print_lines((cut(line, terminal_width()) for line in table(head, rows, numbers=numbers)) if rows else [empty])
+
+
+def say_if_cut(is_cut: bool, advice: str = "raise --limit") -> None:
+    """
+    Say on stderr that a list is cut, so that a script's output stays valid and its log shows it.
+    """
+    if is_cut:
+        click.echo(f"there are more: {advice}", err=True)
 
 
 def print_lines(lines: Iterable[str]) -> None:

@@ -14,7 +14,7 @@ from sqlqueue._schedules.values import ScheduleInfo
 
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
 from .job_options import takes_json
-from .output import add_to_total, print_json, print_lines, table
+from .output import add_to_total, print_json, print_lines, say_if_cut, table
 
 __all__ = ["schedules"]
 
@@ -41,12 +41,13 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
     """
     List schedules, with their last and next times in their own zones, and what they have skipped.
     """
-    queue = open_queue()
+    limit = limit or (None if as_json else DEFAULT_LIMIT)
+    found = open_queue().schedules.list(search=search, failing=failing, limit=limit and limit + 1)
+    is_cut = found != found[:limit]
     if as_json:
-        print_json([asdict(info) for info in queue.schedules.list(search=search, failing=failing, limit=limit)])
+        print_json([asdict(info) for info in found[:limit]])
+        say_if_cut(is_cut)
         return
-    limit = limit or DEFAULT_LIMIT
-    found = queue.schedules.list(search=search, failing=failing, limit=limit + 1)
     add_to_total("listed", len(found[:limit]))
     if not found:
         click.echo("no schedule matches" if search or failing else f"no schedules: {WRITTEN_BY}")
@@ -56,8 +57,7 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
     print_lines([head])
     for line, info in zip(lines, found, strict=False):
         print_lines([line, *_remarks(info)])
-    if len(found) > limit:
-        click.echo(f"these are the first {limit}: use --search or --limit to see others")
+    say_if_cut(is_cut, "raise --limit, or use --search")
 
 
 @schedules.command()

@@ -13,7 +13,7 @@ from sqlqueue._queue import parts_of
 from ._types import DURATION
 from .app import Failure, open_queue, takes_database
 from .job_options import takes_json, takes_limit
-from .output import format_time, print_json, print_table
+from .output import format_time, print_json, print_table, say_if_cut
 
 REFUSALS = {
     "duplicate": "this key already has a signal, whose value is kept; to send several values",
@@ -72,13 +72,12 @@ def signals(limit: int, as_json: bool) -> None:
     List the signals and posted values that no job has taken, the oldest first.
     """
     found = open_queue().untaken_signals(limit + 1)
-    if as_json:
-        print_json([asdict(signal) for signal in found[:limit]])
-        return
     rows = [
         (format_time(signal.sent_at), format_time(signal.expires_at), signal.kind, signal.job or "-", signal.key)
         for signal in found[:limit]
     ]
-    print_table(("sent at", "expires at", "kind", "job", "key"), rows, "no untaken signals", numbers=[3])
-    if len(found) > limit:
-        click.echo("there are more: raise --limit")
+    if as_json:
+        print_json([asdict(signal) for signal in found[:limit]])
+    else:
+        print_table(("sent at", "expires at", "kind", "job", "key"), rows, "no untaken signals", numbers=[3])
+    say_if_cut(len(found) > limit)

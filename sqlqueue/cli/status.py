@@ -28,6 +28,7 @@ from .output import (
     print_json,
     print_lines,
     printable,
+    say_if_cut,
     table,
     terminal_width,
 )
@@ -52,18 +53,19 @@ def status(watch: bool, as_json: bool) -> None:
         workers = queue.workers()
         ages = _ages(queue, stats)
         queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, ages, strict=True)]
-        batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES)
+        batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES + 1)
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
         report = {
             "queues": queues,
             "failed": queue.failed.count(),
-            "unfinished_batches": unfinished,
+            "unfinished_batches": unfinished[:MAX_SHOWN_BATCHES],
             "counted_to": None,
             "total": sum(row.total for row in stats),
             "workers": sum(worker.alive for worker in workers),
             "paused": queue.paused(),
         }
         print_json(report)
+        say_if_cut(len(batches) > MAX_SHOWN_BATCHES, "sqlqueue batches list --unfinished")
         return
     lines = _status(queue)
     print_lines(lines)

@@ -397,7 +397,9 @@ def test_failed_jobs_are_listed_the_newest_first(directory: Path, database: Data
     assert [line.strip() for line in lines[2::2]] == ["three", r"two\x1b[31m red", "one"]
     assert "s3cret" not in output
     assert lines[-1].startswith(f"to retry: sqlqueue failed retry {third} ")
-    assert done("failed", "list", "--url", database.url, "--limit", "2").splitlines()[5].startswith("the newest 2 of 3")
+    assert run("failed", "list", "--url", database.url, "--limit", "2").stderr.startswith(
+        "there are more: --limit shows further ones of the 3,"
+    )
     assert "other" in done("failed", "list", "--url", database.url, "--queue", "slow")
     assert "other" not in done("failed", "list", "--url", database.url, "--name", "send")
     assert refused(2, "failed", "list", "--url", database.url, "--queue", "a b").startswith("queue must be ")

@@ -169,7 +169,7 @@ def test_stored_schedules_on_the_command_line(queue, database, observer, report)
     for name in ("a_1", "ab1", "c"):
         store(queue, name, report.bind(1), every="1h30m")
     assert [schedule["name"] for schedule in json.loads(done("schedules", "list", "--search", "A_", "--json", *url))] == ["a_1"]
-    assert "Every 90 minutes\nthese are the first 2" in done("schedules", "list", "--limit", "2", *url)
+    assert done("schedules", "list", "--limit", "2", *url).endswith("Every 90 minutes\n")
     assert [queue.schedules.list(limit=1, offset=offset)[0].name for offset in (0, 3)] == ["z", "c"]
     done("schedules", "pause", "c", *url)
     assert {schedule.name for schedule in queue.schedules.upcoming(3)} == {"a_1", "ab1", "z"}

@@ -29,10 +29,12 @@ def refused(code: int, *arguments: str, **options: Any) -> str:
 
 
 def done(*arguments: str, **options: Any) -> str:
-    """The output of a command that succeeds. It may only warn that there is no worker, as in most tests."""
+    """The output of a command that succeeds. It may only warn that there is no worker, as in most tests, or that a list is cut."""
     result = run(*arguments, **options)
     assert result.exit_code == 0, result.output + result.stderr
-    assert [line for line in result.stderr.splitlines() if not line.startswith("warning: no live worker takes jobs")] == []
+    assert [
+        line for line in result.stderr.splitlines() if not line.startswith(("warning: no live worker takes jobs", "there are more"))
+    ] == []
     return result.stdout
 
 

@@ -112,10 +112,10 @@ def ask_on_the_command_line(url: str, shop: SimpleNamespace) -> None:
     assert [job["id"] for job in json.loads(ask("jobs list --state Running --json"))] == [shop.hung]
     (blocked,) = json.loads(ask("jobs list --state blocked --json"))
     assert (blocked["state"], blocked["status"], "arguments" in blocked) == ("waiting", "blocked", False)
-    assert ask("jobs list --state pending").endswith(f"there are more: add --before-id {shop.backlog[-50]}\n")
+    assert run("jobs", "list", "--state", "pending", "--url", url).stderr == f"there are more: add --before-id {shop.backlog[-50]}\n"
     assert re.search(r"default +12000 +1 +0 +0 +1 +12002 .*\n12050 failed", ask("status"))
     assert re.search(r"12000 +filler.*\n +\d+\+ +no route\n +50 +shop.rare", ask("failed list --group"))
-    assert re.search(r"the newest 50 of 12050.*\nto retry: sqlqueue failed retry \d+", ask("failed list --since 1h"))
+    assert re.search(r"of the 12050.*\nto retry: sqlqueue failed retry \d+", run("failed", "list", "--since", "1h", "--url", url).output)
 
 
 @pytest.mark.databases("sqlite")

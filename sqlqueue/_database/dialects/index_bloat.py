@@ -10,7 +10,7 @@ from sqlqueue._database.schema import Tables
 
 from .base import table_name
 
-__all__ = ["find_bloated_indexes"]
+__all__ = ["find_bloated_indexes", "find_leftover_indexes"]
 
 MEGABYTE = 1024 * 1024
 MIN_BYTES = 16 * MEGABYTE  # of all indexes of a table
@@ -23,6 +23,25 @@ SIZES = """
         JOIN pg_index ON indrelid = to_regclass(name), pg_relation_size(indexrelid) AS bytes
     WHERE has_table_privilege(indrelid, 'SELECT') AND NOT row_security_active(indrelid)
     GROUP BY name HAVING sum(bytes) >= :least ORDER BY name"""
+# Other users see no table in the progress of a build, so any such build in the database may be on ours.
+LEFTOVERS = """
+    SELECT CAST(CAST(indexrelid AS regclass) AS text)
+    FROM unnest(CAST(:tables AS text[])) AS name
+        JOIN pg_index ON indrelid = to_regclass(name) JOIN pg_class ON oid = indexrelid
+    WHERE NOT indisvalid AND relname ~ '_cc(new|old)[0-9]*$' AND NOT EXISTS (
+        SELECT FROM pg_stat_progress_create_index
+        WHERE datname = current_database() AND coalesce(relid, indrelid) = indrelid)
+    ORDER BY 1"""
+
+
+def find_leftover_indexes(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
+    """
+    Describe each invalid index of an interrupted rebuild, and the command that drops it.
+    """
+    if connection.dialect.name == "postgresql":
+        names = [table_name(connection, table) for table in tables.all]
+        for index in connection.scalars(sa.text(LEFTOVERS), {"tables": names}).all():
+            yield f"an interrupted REINDEX has left the invalid index {index}", f"run: DROP INDEX CONCURRENTLY {index}"
 
 
 def find_bloated_indexes(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:

@@ -114,7 +114,7 @@ def test_reports_list_the_signals_that_nobody_has_taken(shop, clock, command):
     clock.advance(60)
     command("signal", "typo", "--expire-after", "1h")
     assert [line.split()[-2:] for line in command("signals").splitlines()[1:]] == [[str(id), "<b>"], ["-", "typo"]]
-    assert command("signals", "--limit", "1").splitlines()[-1] == "there are more: raise --limit"
+    assert len(command("signals", "--limit", "1").splitlines()) == 2
     text = page(shop, "/")
     assert (f'&lt;b&gt; <a class="detail" href="/jobs/{id}">' in text, "secret" in text) == (True, False)
     clock.advance(hours=1, seconds=1)
