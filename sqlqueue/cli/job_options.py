@@ -3,6 +3,7 @@ Options and helpers shared by the job commands.
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 import click
@@ -14,7 +15,7 @@ from sqlqueue.errors import LockTimeout
 
 from ._types import QUEUE
 from .app import Decorator, Failure, open_queue, open_whole_queue, user_code
-from .output import reserve_stdout
+from .output import print_report, start_json
 from .shards import FIRST_ANSWER, HasShards
 
 __all__ = [
@@ -26,6 +27,8 @@ __all__ = [
     "no_such_job",
     "open_with_cutoff",
     "open_with_jobs",
+    "print_changed",
+    "reports_json",
     "takes_arguments",
     "takes_json",
     "takes_limit",
@@ -64,7 +67,9 @@ def joined_ids(context: click.Context, parameter: click.Parameter, lists: Sequen
 JOB_ID = _Id(1, 2**63 - 1)
 JOB_IDS = _Ids(1, 2**63 - 1)
 LIMIT = click.IntRange(1, 10**9)
-takes_json: Decorator = click.option("--json", "as_json", is_flag=True, callback=reserve_stdout, help="Print JSON.")
+_json_option = partial(click.option, "--json", "as_json", is_flag=True, callback=start_json, help="Print JSON.")
+takes_json: Decorator = _json_option()
+reports_json: Decorator = _json_option(expose_value=False)  # for commands that only use `print_report`
 takes_limit: Decorator = click.option(
     "--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many."
 )
@@ -83,22 +88,33 @@ def change_each(
     Args:
         problem: the words before the ids of the unchanged jobs, or a function that explains each of them.
     """
+    count = 0
     missing: list[int] = []
-    locked: list[str] = []
-    for id in dict.fromkeys(ids):
-        try:
-            if not change(id):
-                missing.append(id)
-        except LockTimeout as error:
-            locked.append(str(error))
-    if count := len(set(ids)) - len(missing) - len(locked):
-        click.echo(f"{plural(count, 'job')} {done}")
+    locked: dict[int, str] = {}
+    try:
+        for id in dict.fromkeys(ids):
+            try:
+                if change(id):
+                    count += 1
+                else:
+                    missing.append(id)
+            except LockTimeout as error:
+                locked[id] = str(error)
+    finally:
+        print_changed(count, done, unchanged_ids=missing, locked_ids=list(locked))
     if missing or locked:
         if callable(problem):
             reasons = list(map(problem, missing))
         else:
             reasons = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
-        raise Failure("; ".join(reasons + locked))
+        raise Failure("; ".join([*reasons, *locked.values()]))
+
+
+def print_changed(count: int, done: str, **fields: object) -> None:
+    """
+    Report how many of the jobs whose ids were given have changed. If none has, the text is left to the error.
+    """
+    print_report(*[f"{plural(count, 'job')} {done}"] if count else [], changed=count, **fields)
 
 
 def no_such_job(id: int) -> Failure:

@@ -1,5 +1,5 @@
 """
-Text for terminals: escapes, tables, times.
+What commands print: JSON, and text with its escapes, tables and times.
 """
 
 import json
@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import redirect_stdout
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from typing import Any
 
 import click
 
@@ -19,8 +20,10 @@ from sqlqueue._model.text.wording import plain_number
 
 __all__ = [
     "COLLECTED",
+    "REPORT",
     "Collected",
     "add_to_total",
+    "confirm",
     "cut",
     "describe_progress",
     "first_line_of",
@@ -28,18 +31,22 @@ __all__ = [
     "print_fields",
     "print_json",
     "print_lines",
+    "print_report",
     "print_result",
     "print_table",
     "printable",
     "reserve_stdout",
     "say_if_cut",
+    "start_json",
     "table",
     "terminal_width",
 ]
 
 HARMFUL = ("Cc", "Cf", "Cs", "Cn", "Co", "Zl", "Zp")  # control, invisible and bidirectional characters, lone surrogates
 COLLECTED = "sqlqueue.collected"
+REPORT = "sqlqueue.report"
 STDOUT = "sqlqueue.stdout"
+STDOUT_FLAG = "sqlqueue.stdout_flag"
 
 
 @dataclass(slots=True)
@@ -48,7 +55,7 @@ class Collected:
     A command's result on one shard, for the summary of all shards.
     """
 
-    json: object = None
+    json: Any = None
     totals: Counter[str] = field(default_factory=Counter)
     exit_code: int = 0
 
@@ -146,9 +153,47 @@ def reserve_stdout(context: click.Context, option: click.Parameter, is_set: bool
     The click callback of flags like `--json`. It redirects other output, such as the application's, to stderr.
     """
     if is_set:
+        flag = option.opts[0]
+        if (other := context.meta.setdefault(STDOUT_FLAG, flag)) != flag:
+            context.fail(f"{' and '.join(sorted([flag, other]))} cannot be used together")
         context.meta[STDOUT] = sys.stdout
         context.find_root().with_resource(redirect_stdout(sys.stderr))
     return is_set
+
+
+def start_json(context: click.Context, option: click.Parameter, is_set: bool) -> bool:
+    """
+    The click callback of `--json`. What `print_report` collects is printed when the command ends, also by an error.
+    """
+    if reserve_stdout(context, option, is_set):
+        report = context.meta[REPORT] = Collected()
+        context.call_on_close(lambda: None if report.json is None else print_json(report.json))
+    return is_set
+
+
+def print_report(*lines: str, **fields: object) -> None:
+    """
+    Print the lines, or with `--json` put the fields into the command's one object. A list extends an earlier one.
+    """
+    meta = click.get_current_context().meta
+    if REPORT not in meta:
+        print_lines(lines)
+        return
+    report = meta.get(COLLECTED, meta[REPORT])
+    report.json = report.json or {}
+    for name, value in fields.items():
+        report.json[name] = [*report.json.get(name, ()), *value] if isinstance(value, list) else value
+
+
+def confirm(question: str, **if_declined: object) -> None:
+    """
+    Ask on stderr. Unless the answer is yes, report the fields and abort.
+    """
+    try:
+        click.confirm(f"{question} (--yes does not ask)", abort=True, err=True)
+    except click.Abort:
+        print_report(**if_declined)
+        raise
 
 
 def print_result(text: str = "", *, newline: bool = True) -> None:

@@ -20,8 +20,8 @@ from sqlqueue.install._tables import tables_of
 
 from ._types import DURATION, QUEUE, choice
 from .app import WrongUsage, find_queue, load_jobs, open_queue, takes_database, warn
-from .job_options import takes_json
-from .output import print_json, print_result, reserve_stdout
+from .job_options import reports_json
+from .output import print_report, print_result, reserve_stdout
 
 __all__ = ["push"]
 
@@ -37,11 +37,9 @@ __all__ = ["push"]
 )
 @click.option("--sql", is_flag=True, callback=reserve_stdout, help="Print the SQL of this push, and push nothing.")
 @click.option("--dialect", type=choice(OFFLINE_URLS), help="With --sql: the kind of database, so that none is needed.")
-@takes_json
+@reports_json
 @takes_database
-def push(
-    name: str, arguments: str, *, as_json: bool, sql: bool = False, dialect: str | None = None, **options: Any
-) -> None:
+def push(name: str, arguments: str, *, sql: bool = False, dialect: str | None = None, **options: Any) -> None:
     """
     Push one job.
 
@@ -50,8 +48,6 @@ def push(
     """
     if dialect is not None and not sql:
         raise WrongUsage("--dialect needs --sql")
-    if as_json and sql:
-        raise WrongUsage("--json and --sql cannot be used together")
     payload = _read_arguments(arguments)
     queue = find_queue() if dialect is not None else open_queue(shards="one", needs="url" if sql else "tables")
     load_jobs(queue)
@@ -61,12 +57,9 @@ def push(
         return
     _check_call(queue, name, payload)
     pushed = parts_of(queue).database.write(lambda connection: queue.push_named(connection, name, payload, **given))
-    if as_json:
-        print_json({"id": pushed.id, "created": pushed.created})
-    elif pushed.created:
-        click.echo(f"pushed {name} as job {pushed.id}")
-    else:
-        click.echo(f"nothing pushed: job {pushed.id} has the same key")
+    job = f"job {pushed.id}"
+    line = f"pushed {name} as {job}" if pushed.created else f"nothing pushed: {job} has the same key"
+    print_report(line, id=pushed.id, created=pushed.created)
 
 
 def _read_arguments(text: str) -> dict[str, JSON]:

@@ -15,13 +15,14 @@ from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._queue import Queue, parts_of
 
 from .errors import Failure, NotHere, WrongUsage, in_one_line
-from .output import COLLECTED, Collected, print_json, print_result
+from .output import COLLECTED, REPORT, Collected, print_json, print_result
 
 __all__ = ["CURRENT_SHARD", "FIRST_ANSWER", "HasShards", "on_all_shards"]
 
 CURRENT_SHARD = "sqlqueue.shard"
 FIRST_ANSWER = "sqlqueue.first_answer"
 ID_OPTIONS = ("id", "ids", "more_ids", "batch", "before_id")
+VERSIONS = ("version", "previous_version")  # the lowest one counts, not their sum
 
 type Question = Callable[[QueueDatabase], object]
 
@@ -50,35 +51,44 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
             request = error
         if any(options.get(name) for name in ID_OPTIONS):
             raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(request.shards)}")
-        as_json = options.get("as_json", False)
-        results, errors = _run_on_each(request, partial(command, **options), has_headings=not as_json)
-        failed = {name: error.message for name, error in errors.items() if not (results and isinstance(error, NotHere))}
+        as_json = REPORT in click.get_current_context().meta
+        results: dict[str, Collected] = {}
+        errors: dict[str, Failure] = {}
+        try:
+            _run_on_each(request, partial(command, **options), results, errors, has_headings=not as_json)
+        finally:  # also after Ctrl-C or a declined question, because earlier shards have changed
+            click.get_current_context().meta.pop(COLLECTED, None)
+            passed = [result for name, result in results.items() if name not in errors]
+            failed = {name: str(error) for name, error in errors.items() if not (passed and isinstance(error, NotHere))}
+            if reports := {name: result.json for name, result in results.items() if result.json is not None}:
+                print_json(_summary(reports, failed))
         totals: Counter[str] = Counter()
-        for result in results.values():
+        for result in passed:
             totals.update(result.totals)
-        if as_json and results:
-            print_json(_summary({name: result.json for name, result in results.items()}, failed))
-        elif totals:
+        if totals and not as_json:
             without = f" without {', '.join(failed)}" if failed else ""
             click.echo(f"total{without}: {', '.join(f'{what} {count}' for what, count in totals.items())}")
-        if not results and all(isinstance(error, WrongUsage) for error in errors.values()):
+        if not passed and all(isinstance(error, WrongUsage) for error in errors.values()):
             raise next(iter(errors.values()))
-        if failed and not (request.one_is_enough and results):
+        if failed and not (request.one_is_enough and passed):
             raise Failure(f"the command failed on shard {', '.join(failed)}")
-        click.get_current_context().exit(max(result.exit_code for result in results.values()))
+        click.get_current_context().exit(max(result.exit_code for result in passed))
 
     return run
 
 
 def _run_on_each(
-    request: HasShards, command: Callable[[], None], *, has_headings: bool
-) -> tuple[dict[str, Collected], dict[str, Failure]]:
+    request: HasShards,
+    command: Callable[[], None],
+    results: dict[str, Collected],
+    errors: dict[str, Failure],
+    *,
+    has_headings: bool,
+) -> None:
     shards = request.shards
     meta = click.get_current_context().meta
-    results: dict[str, Collected] = {}
-    errors: dict[str, Failure] = {}
     for name, answer in ask_shards(shards, lambda name: _ask(shards[name], request.ask_first)).items():
-        result = Collected()
+        result = results[name] = Collected()
         meta[CURRENT_SHARD] = shards[name]
         meta[FIRST_ANSWER] = answer
         meta[COLLECTED] = result
@@ -94,12 +104,8 @@ def _run_on_each(
         except Failure as error:
             errors[name] = error
             click.echo(f"shard {name}: {error.message}", err=True)
-        if name not in errors or result.json is not None:
-            results[name] = result
         if has_headings:
             print_result()
-    del meta[COLLECTED]
-    return results, errors
 
 
 def _ask(shard: Queue, question: Question) -> object:
@@ -116,13 +122,16 @@ def _summary(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
     first = next(iter(reports.values()))
     if not isinstance(first, dict):
         return _merged(reports)
-    merged = {key: _merged({name: report[key] for name, report in reports.items()}) for key in first}
+    merged = {}
+    for key in dict.fromkeys(key for report in reports.values() for key in report):
+        values = {name: report[key] for name, report in reports.items() if key in report}  # one may have failed early
+        merged[key] = min(values.values()) if key in VERSIONS else _merged(values)
     return merged | {"shards": reports, "failed_shards": failed}
 
 
 def _merged(values: Mapping[str, Any]) -> Any:
     """
-    Merge the shards' JSON values: add numbers, and join collections, whose items name their shard.
+    Merge the shards' JSON values: add numbers, "or" flags, and join collections, whose items name their shard.
     """
     first = next(iter(values.values()))
     if isinstance(first, dict):
@@ -134,4 +143,6 @@ def _merged(values: Mapping[str, Any]) -> Any:
             for item in value
         ]
         return sorted(set(items)) if all(isinstance(item, str) for item in items) else items
+    if isinstance(first, bool):
+        return any(values.values())
     return sum(values.values()) if isinstance(first, int) else first
