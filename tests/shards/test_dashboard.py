@@ -152,11 +152,12 @@ def test_a_header_is_searched_on_every_shard(open_dashboard, push):
 
 def test_each_shard_has_its_own_output(open_dashboard, deploy):
     client = open_dashboard()
+    ids = {}
     for name in ("eu", "us"):
         shard = deploy().shard(name)
-        start(shard, lambda context, name=name: context.emit(f"from {name}"), name=name)
+        ids[name] = start(shard, lambda context, name=name: context.emit(f"from {name}"), name=name)
         shard.drain()
-    assert "from us" in client.get(re.search('data-next="(.*?)\\?', client.get("/admin/shards/us/jobs/1").text)[1]).text
-    assert client.get("/admin/jobs/1/output").status_code == 404
-    assert shop.cli("jobs follow 1 --shard us").stdout == "from us\n"
+    assert "from us" in client.get(re.search('data-next="(.*?)\\?', client.get(f"/admin/shards/us/jobs/{ids['us']}").text)[1]).text
+    assert client.get(f"/admin/jobs/{ids['us']}/output").status_code == 404
+    assert shop.cli(f"jobs follow {ids['us']} --shard us").stdout == "from us\n"
     assert "name one with --shard" in shop.cli("jobs follow 1", exit_code=2).stderr
