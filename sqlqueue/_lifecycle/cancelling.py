@@ -2,8 +2,9 @@
 Removing jobs on an operator's behalf.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -19,24 +20,34 @@ from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.task_payloads import PREFIX
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.deliveries.outcomes import Status
-from sqlqueue._model.deliveries.own_headers import CHILD, REPLACES, STEPS
+from sqlqueue._model.deliveries.own_headers import CHILD, REPLACES, STEPS, WITH_PARENT
 from sqlqueue._model.runs.held_job import CANCELLED
 from sqlqueue._model.text.failure import Failure, Reason
 from sqlqueue.errors import ArgumentError, LockTimeout
 
+from .own_headers import store_own_headers
 from .task_notices import NOTICE_NAMES
 from .transition import Transition
 
-__all__ = ["Cancelled", "cancel_job", "cancel_jobs", "clear_jobs", "ending_of", "reading"]
+__all__ = [
+    "Cancelled",
+    "cancel_job",
+    "cancel_jobs",
+    "cancel_locked",
+    "clear_jobs",
+    "ending_of",
+    "reading",
+    "reading_to_cancel",
+]
 
 
 class Cancelled(NamedTuple):
     """
-    How many jobs were cancelled, and why others were not.
+    How many jobs were cancelled, and by id why others were not.
     """
 
     jobs: int
-    refusals: Sequence[LockTimeout]
+    refusals: Mapping[int, LockTimeout]
 
 
 def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: str | None = None) -> Ending:
@@ -65,7 +76,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
     )
 
 
-def cancel_job(transition: Transition, id: int) -> bool:
+def cancel_job(transition: Transition, id: int, *, with_parent: bool = False) -> bool:
     """
     Move a job that waits or runs to the failed table, and tell its worker. Returns False if there is no such job.
 
@@ -74,39 +85,58 @@ def cancel_job(transition: Transition, id: int) -> bool:
     """
     connection = transition.connection
     tables = transition.tables
-    jobs = tables.jobs.c
-    query = reading(tables).add_columns(jobs.available_at, now().label("now")).where(jobs.id == id)
+    query = reading_to_cancel(tables).where(tables.jobs.c.id == id)
     row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
     if row is None:
         if connection.execute(query).first() is None:
             return False
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
+    cancel_locked(transition, row, partial(open_joins, connection, tables, [id]), with_parent=with_parent)
+    return True
+
+
+def cancel_locked(
+    transition: Transition, row: sa.Row[Any], read_joins: Callable[[], Sequence[int]], *, with_parent: bool
+) -> None:
+    """
+    Cancel the job of a row of `reading_to_cancel` that this transaction has locked.
+
+    Args:
+        read_joins: returns the batches that the job waits for.
+        with_parent: it is cancelled because a job above it is, so a retry of its parent brings it back.
+    """
+    connection = transition.connection
+    tables = transition.tables
+    id = row.id
+    if with_parent:
+        store_own_headers(connection, tables, {id: WITH_PARENT.entry(True)})
     is_leased = row.lease_end is not None
     ending = ending_of(
         row, row.priority, Failure.from_text(CANCELLED, Reason.CANCELLED), row.holder if is_leased else None
     )
     if transition.remove([ending]):
+        if with_parent:
+            store_own_headers(connection, tables, {id: WITH_PARENT.entry(False)})
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
     if ending.has_steps:
-        mark_stopped(connection, tables, open_joins(connection, tables, [id]))
+        mark_stopped(connection, tables, read_joins())
     if is_leased:
         set_control(connection, tables, f"{CANCEL}{id}", row.token)
         if row.available_at > row.now:
             start_hold(connection, tables, (id, row.token), (row.available_at - row.now).total_seconds())
-    return True
 
 
-def cancel_jobs(transition: Transition, ids: Sequence[int]) -> Cancelled:
+def cancel_jobs(transition: Transition, ids: Sequence[int], *, with_parent: bool = False) -> Cancelled:
     """
     Cancel those of the jobs that are not locked elsewhere.
     """
     count = 0
-    refusals = []
+    refusals = {}
     for id in ids:
         try:
-            count += cancel_job(transition, id)
+            count += cancel_job(transition, id, with_parent=with_parent)
         except LockTimeout as error:
-            refusals.append(error)
+            refusals[id] = error
     return Cancelled(count, refusals)
 
 
@@ -122,6 +152,10 @@ def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     in_queue = [row for row in rows if row.queue == queue]
     endings = [ending_of(row, row.priority) for row in in_queue if row.name not in NOTICE_NAMES.values()]
     return len(endings) - len(transition.remove(endings))
+
+
+def reading_to_cancel(tables: Tables) -> Query:
+    return reading(tables).add_columns(tables.jobs.c.available_at, now().label("now"))
 
 
 def reading(tables: Tables) -> Query:

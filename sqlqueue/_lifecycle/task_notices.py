@@ -22,12 +22,12 @@ from sqlqueue._model.jobs.options import PushOptions
 from sqlqueue._model.text.failure import Reason, one_line
 from sqlqueue.errors import ArgumentError
 
-__all__ = ["NOTICE_NAMES", "notice_jobs", "notice_of"]
+__all__ = ["NOTICE_NAMES", "STOP_SECONDS", "notice_jobs", "notice_of"]
 
 NOTICE_NAMES = {library: f"sqlqueue.{library}.notice" for library in ("celery", "dramatiq")}
 PRIORITY = 100  # somebody may be waiting, and a retry of the failed task should not overtake it
 MAX_ATTEMPTS = 25  # a result backend may be down for hours
-STOP_SECONDS = 2.0  # until a cancelled task has been stopped, it may overwrite its state in the backend
+STOP_SECONDS = 2.0  # until a cancelled job has been stopped, it may overwrite what others write about its end
 
 
 def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> list[BoundJob]:

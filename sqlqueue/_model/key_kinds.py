@@ -50,6 +50,7 @@ class KeyKind(StrEnum):
     BREAKER_INFO = "pause"
     WAITING_LIST = "behind"
     REVOKED = "revoked"
+    CANCEL_NOTE = "cancelled"
     CHECK = "check"
     FORM = "form"
 

@@ -5,6 +5,10 @@ The methods of `Queue` that pause and clear queues, cancel jobs and restart work
 import asyncio
 from datetime import datetime
 
+from sqlqueue._model.jobs.options import check_id
+from sqlqueue._model.session_types import AnyAsyncSession, AnySession
+lazy from sqlqueue._producer import deleting
+
 from .parts import HasParts
 
 __all__ = ["ControlMethods"]
@@ -36,29 +40,37 @@ class ControlMethods(HasParts):
         """
         return self._parts.admin.controls.paused()
 
-    def cancel(self, id: int, *, children: bool = False) -> bool:
+    def cancel(self, id: int, *, children: bool = False, session: AnySession | None = None) -> bool:
         """
         Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is
         none with this id.
 
         If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is
         cancelled. A plain handler keeps running until it checks, and its outcome is not written. An isolated job is
-        killed.
+        killed. The job's `on_cancel` is pushed.
 
         Args:
             children: also cancel the children of its joins, at any depth, even if the job has already failed or was
                 cancelled. The result then says whether any job was cancelled.
+            session: cancel in this session's transaction, which then locks the job until it ends. It waits for other
+                locks as your own statements do. Without it, the call commits by itself.
 
         Raises:
-            LockTimeout: a transaction holds the job's row for more than three seconds, for example that of a
-                transactional handler on SQLite.
+            LockTimeout: without `session`, a transaction holds the job's row for more than three seconds, for example
+                that of a transactional handler on SQLite.
         """
+        if session is not None:
+            return deleting.cancel(self._pusher, session, check_id(id), children=children)
         return self._parts.admin.controls.cancel_tree(id) if children else self._parts.admin.controls.cancel(id)
 
-    async def cancel_async(self, id: int, *, children: bool = False) -> bool:
+    async def cancel_async(self, id: int, *, children: bool = False, session: AnyAsyncSession | None = None) -> bool:
         """
-        `cancel` without blocking the event loop.
+        `cancel` without blocking the event loop. It takes an AsyncSession or AsyncConnection.
         """
+        if session is not None:
+            return await self._pusher.run_sync(
+                session, "cancel", lambda sync: self.cancel(id, children=children, session=sync)
+            )
         return await asyncio.to_thread(self.cancel, id, children=children)
 
     def run_now(self, id: int, *, skip_wait: bool = False) -> bool:

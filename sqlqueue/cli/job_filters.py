@@ -3,6 +3,7 @@ The filters that `jobs list` shares with the commands that change what it lists.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -12,11 +13,12 @@ from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.search_terms import parse_search
 
 from ._types import TIMESTAMP
-from .app import Decorator
-from .job_options import JOB_ID, takes_queue
+from .app import Decorator, WrongUsage
+from .job_options import JOB_ID, JOB_IDS, takes_queue
 
-__all__ = ["filter_of", "takes_filters"]
+__all__ = ["filter_of", "selection_of", "takes_filters", "takes_selection"]
 
+ARGUMENTS = "sqlqueue.searched_arguments"
 OPTIONS: tuple[Decorator, ...] = (
     takes_queue,
     click.option("--name", metavar="NAME", help="Only jobs with exactly this name."),
@@ -52,6 +54,49 @@ def takes_filters[F: Callable[..., Any]](command: F) -> F:
 
 def filter_of(search: Sequence[str], *, headers: Sequence[str], **options: Any) -> JobFilter:
     return JobFilter(terms=parse_search(" ".join(map(_quoted, search))), headers=parse_headers(headers), **options)
+
+
+def takes_selection[F: Callable[..., Any]](command: F) -> F:
+    """
+    Add the ids and filters that `selection_of` reads. The command adds its own `--state`.
+    """
+    options: tuple[Decorator, ...] = (
+        click.argument("ids", nargs=-1, callback=_ids_and_arguments, metavar="[ID… | NAME=VALUE…]"),
+        click.option("--search", multiple=True, metavar="WORD", help="Only jobs that «jobs list WORD» finds."),
+        takes_filters,
+        click.option("--after-id", type=JOB_ID, metavar="ID", help="Only higher ids."),
+        click.option("--before-id", type=JOB_ID, metavar="ID", help="Only lower ids."),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def _ids_and_arguments(context: click.Context, parameter: click.Parameter, words: Sequence[str]) -> list[int]:
+    """
+    A click callback that returns the ids, and keeps the arguments for the search.
+
+    Any other word is refused. As a search, a mistyped id could change other jobs.
+    """
+    context.meta[ARGUMENTS] = [word for word in words if "=" in word]
+    return [id for word in words if "=" not in word for id in JOB_IDS.convert(word, parameter, context)]
+
+
+def selection_of(
+    *, ids: Sequence[int], search: Sequence[str], state: str | None, default_state: str, **options: Any
+) -> tuple[Sequence[int], JobFilter]:
+    """
+    The ids, or else the filter, of a command that changes jobs. A blank value, as of an unset variable, is refused.
+    """
+    search = [*click.get_current_context().meta[ARGUMENTS], *search]
+    values = [word.split("=", 1)[-1] for word in (*search, *options["headers"])]
+    if any(value is not None and not value.strip() for value in (*values, options["key"], options["fair_by"])):
+        raise WrongUsage("a filter is empty: give it a value, or leave it out")
+    wanted = filter_of(search, state=state or default_state, **options)
+    has_filters = state is not None or replace(wanted, headers=wanted.headers or None) != JobFilter(state=wanted.state)
+    if bool(ids) == has_filters:
+        raise WrongUsage("give either ids, or filters such as --name, --queue and order_id=4711")
+    return ids, wanted
 
 
 def _quoted(word: str) -> str:

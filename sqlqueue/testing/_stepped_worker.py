@@ -67,6 +67,7 @@ class SteppedWorker:
         runs: list[JobRun] = []
         started = 0
         self.services.changed_limits.run()
+        self.services.cancel_notes.run_to_end()
         for claim in itertools.count(1):
             deliveries, failed = self._claim(sys.maxsize if limit is None else limit - started)
             runs += failed + (self.work(deliveries) if deliveries else [])

@@ -82,15 +82,15 @@ def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]
     return dict(sorted(found.items()))
 
 
-def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[int]:
+def with_descendants(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> set[int]:
     """
-    A batch and those of its descendants that have not succeeded.
+    Batches and those of their descendants that have not succeeded.
     """
     batches = tables.batches.c
     database = database_of(connection.dialect)
     query = sa.select(batches.id).where(database.among(batches.batch_id), batches.succeeded_at.is_(None))
-    found = {id}
-    level = {id}
+    found = set(ids)
+    level = set(ids)
     while level:
         children = {row.id for row in read_by_keys(connection, query, level)}
         level = children - found

@@ -43,6 +43,8 @@ class Ending(NamedTuple):
     lineage: Lineage | None = None
     replaces: tuple[int, ...] = ()
     """See `Delivery.replaces`. Only known without a delivery."""
+    is_stopped: bool = False
+    """It is skipped because its batch has stopped, which a retry can undo."""
 
     @staticmethod
     def of(job: Delivery, outcome: Outcome, worker: str | None = None, report: RunReport = NO_REPORT) -> Ending:

@@ -1,0 +1,128 @@
+"""
+`sqlqueue jobs cancel` with filters, and the retry of what it has cancelled.
+"""
+
+import json
+
+import pytest
+from click.testing import _NamedTextIOWrapper
+
+from sqlqueue._admin import controls
+from sqlqueue.cli import cancel
+from tests.support.cli import done, run
+from tests.support.internals import tables_of
+from tests.support.rows import holding, lock_of
+from tests.support.steps import start
+
+pytestmark = pytest.mark.any_database
+
+
+@pytest.fixture
+def url(database):
+    return "--url", database.url
+
+
+@pytest.fixture
+def ids(queue):
+    mail = queue.job(name="mail")(lambda order=0, city="": None)
+    ship = queue.job(name="ship", queue="shipping")(lambda order: None)
+    pushes = {
+        "plain": mail.enqueue_now(1),
+        "tenant": mail.options(fair_by="north", headers={"request": "r-1"}).enqueue_now(2, "New York"),
+        "delayed": mail.options(delay=600, unique="k").enqueue_now(3),
+        "ship": ship.enqueue_now(1),
+    }
+    return {pushed.id: name for name, pushed in pushes.items()}
+
+
+def cancelled(queue, ids):
+    return {ids[job.id] for job in queue.failed.list(reason="cancelled")}
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        (["--name", "mail"], {"plain", "tenant", "delayed"}),
+        (["--queue", "shipping"], {"ship"}),
+        (["order=1"], {"plain", "ship"}),
+        (["order=1", "--name", "mail"], {"plain"}),
+        (["city=New York"], {"tenant"}),
+        (["--search", "shi"], {"ship"}),
+        (["--state", "delayed"], {"delayed"}),
+        (["--name", "mail", "--key", "k"], {"delayed"}),
+        (["--fair-by", "north"], {"tenant"}),
+        (["--header", "request=r-1"], {"tenant"}),
+        (["--before", "1h"], set()),
+    ],
+)
+def test_a_filter_cancels_what_a_dry_run_has_counted(queue, ids, url, words, expected):
+    assert json.loads(done("jobs", "cancel", *words, "--dry-run", "--json", *url)) == {"changed": len(expected), "dry_run": True}
+    assert cancelled(queue, ids) == set()
+    assert done("jobs", "cancel", *words, *url).startswith(f"{len(expected)} job")
+    assert cancelled(queue, ids) == expected
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        [],
+        ["--children"],
+        ["--state", "queued"],
+        ["1", "--name", "mail"],
+        ["1", "order=1"],
+        ["mail"],
+        ["order="],
+        ["--header", "request="],
+        *([option, blank] for option in ("--name", "--queue", "--search", "--fair-by", "--header", "--since") for blank in ("", " ")),
+        [""],
+        ["--name", "mail", "--key", ""],
+    ],
+    ids=" ".join,
+)
+def test_an_empty_or_mixed_selection_is_refused(queue, ids, url, words):
+    assert run("jobs", "cancel", *words, *url).exit_code == 2
+    assert cancelled(queue, ids) == set()
+
+
+def test_it_changes_only_what_it_has_counted_and_still_matches(queue, ids, url, monkeypatch):
+    later = queue.job(name="later")(lambda: None).options(delay=600)
+    due, retried = later.enqueue_now().id, later.enqueue_now().id
+    queue.cancel(retried)
+
+    def answer(question):
+        assert question == "Cancel 2 jobs?"
+        later.enqueue_now()
+        queue.run_now(due)
+
+    monkeypatch.setattr(_NamedTextIOWrapper, "isatty", lambda self: True)
+    monkeypatch.setattr(cancel, "confirm", answer)
+    assert done("jobs", "cancel", "--state", "delayed", *url) == "1 job cancelled\n"
+    assert cancelled(queue, ids | {retried: "earlier"}) == {"delayed", "earlier"}
+
+
+def test_a_terminal_is_asked_first(queue, ids, url, monkeypatch):
+    monkeypatch.setattr(_NamedTextIOWrapper, "isatty", lambda self: True)
+    assert run("jobs", "cancel", "--name", "mail", *url, input="n\n").exit_code == 1
+    assert cancelled(queue, ids) == set()
+    assert done("jobs", "cancel", "--name", "mail", "--yes", *url) == "3 jobs cancelled\n"
+
+
+@pytest.mark.databases("postgresql")
+def test_a_locked_job_is_named_and_the_others_are_cancelled(queue, engine, ids, url, monkeypatch):
+    monkeypatch.setattr(controls, "LOCK_PATIENCE", 0)
+    jobs = tables_of(queue).jobs
+    with holding(engine, lock_of(jobs, jobs.c.id == min(ids))):
+        result = run("jobs", "cancel", "--name", "mail", "--json", *url)
+    assert (result.exit_code, json.loads(result.stdout)) == (1, {"changed": 2, "dry_run": False, "locked_ids": [min(ids)]})
+
+
+@pytest.mark.parametrize("by_id", [True, False])
+def test_the_guides_retry_resumes_a_cancelled_tree(queue, url, by_id):
+    leaf = queue.job(name="leaf", queue="leaves")(lambda number: number)
+    id = start(queue, lambda context: context.join("all", map(leaf.bind, range(3))), keep=60)
+    queue.drain(queues="default")
+    selection = [str(id)] if by_id else ["--name", "flow"]
+    assert done("jobs", "cancel", *selection, "--children", *url) == "1 job cancelled with all children\n"
+    assert done("failed", "retry", "--id", str(id), *url) == "1 job put back\n3 child jobs put back too\n"
+    queue.drain()
+    assert queue.result(id) == [0, 1, 2]

@@ -1,0 +1,180 @@
+"""
+F6: `on_cancel`, a job that is pushed once when another is cancelled.
+"""
+
+from typing import Annotated
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, Worker, batch
+from sqlqueue._admin.failed import failed_jobs
+from sqlqueue.testing import Clock
+from tests.support.internals import tables_of
+from tests.support.rows import change, put
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import work_off
+
+
+@pytest.fixture
+def marked():
+    return []
+
+
+@pytest.fixture
+def convert(queue, marked):
+    @queue.job(name="mark", queue="cleanup")
+    def mark(context: JobContext, document):
+        marked.append((document, context.failure_of, dict(context.headers)))
+
+    @queue.job(name="convert", on_cancel=mark)
+    def convert(document):
+        if document == "bad":
+            raise Fail("unreadable")
+
+    return convert
+
+
+@pytest.fixture
+def stranger(queue, database):
+    """A process without the jobs' code, such as a command without --app."""
+    with Queue(database.url) as other:
+        yield other
+
+
+def jobs(queue):
+    with queue.begin() as session:
+        return session.execute(tables_of(queue).jobs.select()).all()
+
+
+def notes(queue):
+    with queue.begin() as session:
+        return [row.key for row in session.execute(tables_of(queue).keys.select()) if row.key.startswith("cancelled:")]
+
+
+def test_it_is_pushed_with_the_cancel_and_gets_the_arguments_and_headers(queue, convert, marked):
+    id = convert.options(headers={"tenant": "north"}).enqueue_now("a").id
+    assert queue.cancel(id)
+    assert not queue.cancel(id)
+    assert ([job.name for job in jobs(queue)], notes(queue)) == (["mark"], [])
+    work_off(queue)
+    assert marked == [("a", id, {"tenant": "north"})]
+
+
+def test_no_other_ending_pushes_it(queue, convert, marked):
+    convert.enqueue_now("bad")
+    convert.enqueue_now("fine")
+    convert.options(queue="cleared").enqueue_now("cleared")
+    with queue.begin() as session:
+        queue.delete(session, convert.push(session, "deleted").id)
+        skipped = batch([convert.bind("skipped")]).push(session).id
+    queue.batches.cancel(skipped)
+    queue.clear("cleared")
+    work_off(queue)
+    assert (marked, notes(queue)) == ([], [])
+
+
+def test_a_worker_pushes_it_once_for_a_process_without_the_code(queue, convert, stranger, marked):
+    id = convert.options(headers={"tenant": "north"}).enqueue_now("a").id
+    assert stranger.cancel(id)
+    assert jobs(queue) == []
+    SteppedWorker(stranger).maintain(120)
+    assert (jobs(queue), len(notes(queue))) == ([], 1), "a worker without the code leaves it to others"
+    workers = [SteppedWorker(queue), SteppedWorker(queue)]
+    for worker in workers:
+        worker.maintain(2)
+    assert ([job.name for job in jobs(queue)], notes(queue)) == (["mark"], [])
+    work_off(queue)
+    assert marked == [("a", id, {"tenant": "north"})]
+
+
+@pytest.mark.parametrize("run", [Queue.drain, lambda queue: Worker(queue, stop_when_empty=True).run()], ids=["drain", "until empty"])
+def test_a_short_run_takes_it(queue, convert, stranger, marked, run):
+    stranger.cancel(convert.enqueue_now("a").id)
+    run(queue)
+    assert len(marked) == 1
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.no_reuse
+def test_a_worker_finds_it_under_a_collation_that_is_not_bytewise(fresh_database):
+    with Queue(fresh_database.url) as queue, Queue(fresh_database.url) as stranger:
+        with queue.begin() as session:
+            queue.metadata.create_all(session.connection())
+            session.execute(sa.text('ALTER TABLE sqlqueue_keys ALTER key TYPE varchar(190) COLLATE "en-x-icu"'))
+        convert = queue.job(name="convert", on_cancel=queue.job(name="mark")(lambda: None))(lambda: None)
+        stranger.cancel(convert.enqueue_now().id)
+        assert [run.name for run in queue.drain()] == ["mark"]
+
+
+def test_nothing_is_left_of_a_job_that_has_none_or_is_gone(queue, observer, convert, stranger, marked):
+    plain = queue.job(name="plain")(lambda: None)
+    retried, unknown = convert.enqueue_now("a").id, *put(observer, queue, name="unknown")
+    for id in (plain.enqueue_now().id, retried, unknown):
+        stranger.cancel(id)
+    stranger.failed.retry(id=retried)
+    stranger.failed.forget(id=unknown)
+    work_off(queue)
+    SteppedWorker(queue).maintain(120)
+    assert (marked, jobs(queue), notes(queue)) == ([], [], [])
+
+
+def test_forgetting_waits_for_a_live_worker(queue, convert, stranger, monkeypatch):
+    worker = SteppedWorker(queue)
+    worker.services.register()
+    id = convert.enqueue_now("a").id
+    stranger.cancel(id)
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 600)
+    monkeypatch.setattr(failed_jobs.time, "sleep", lambda seconds: worker.maintain(2))
+    assert stranger.failed.forget(id=id) == 1
+    assert [job.name for job in jobs(queue)] == ["mark"]
+
+
+def test_keep_failed_does_not_overtake_it(queue, database, stranger):
+    with Queue(database.url, keep_failed=1) as pruning:
+        convert = pruning.job(name="convert", on_cancel=pruning.job(name="mark")(lambda: None))(lambda: None)
+        stranger.cancel(convert.enqueue_now().id)
+        Clock(pruning).advance(60)
+        [prune] = [sweep for sweep in SteppedWorker(pruning).services.chores.sweeps() if sweep.name == "old failed jobs"]
+        prune.run()
+    assert ([job.name for job in jobs(queue)], queue.failed.count()) == (["mark"], 0)
+
+
+@pytest.mark.parametrize("has_code", [True, False])
+def test_it_waits_until_a_running_handler_can_have_stopped(queue, convert, stranger, marked, has_code):
+    convert.enqueue_now("a")
+    [delivery] = queue.claim()
+    (queue if has_code else stranger).cancel(delivery.id)
+    SteppedWorker(queue).maintain(2)
+    [job] = jobs(queue)
+    assert 1.9 < (job.available_at - job.created_at).total_seconds() < 2.1
+
+
+@pytest.mark.parametrize("has_code", [True, False])
+def test_a_damaged_job_can_be_cancelled_and_holds_up_no_other(queue, observer, convert, stranger, marked, has_code):
+    damaged, sound = convert.enqueue_now("a").id, convert.enqueue_now("b").id
+    change(observer, queue, [damaged], payload="{")
+    assert all(map((queue if has_code else stranger).cancel, (damaged, sound)))
+    queue.drain()
+    assert ([document for document, *_ in marked], notes(queue)) == (["b"], [])
+
+
+@pytest.mark.databases("sqlite")
+def test_it_is_checked_at_registration_and_can_come_from_a_route(queue):
+    @queue.job(name="plain")
+    def plain(session: Session, token: str): ...
+
+    def secret(token: Annotated[str, Sensitive]): ...
+
+    with pytest.raises(RegistrationError, match="'token' must be Sensitive"):
+        queue.job(name="secret", on_cancel=plain)(secret)
+    with pytest.raises(RegistrationError, match="on_cancel is single, which is unique"):
+        queue.job(name="other", on_cancel=queue.job(name="single", unique=True)(lambda: None))(lambda: None)
+
+    @queue.job(name="routed")
+    def routed(token: str): ...
+
+    queue.route("routed", on_cancel=plain)
+    queue.cancel(routed.enqueue_now("t").id)
+    assert [job.name for job in jobs(queue)] == ["plain"]
