@@ -27,7 +27,6 @@ DEPRECATED = """
     sqlqueue.install.create_tables sqlqueue.install.render_ddl sqlqueue.install.render_operations sqlqueue.install.tables_exist
 """
 INSTALL_FLAGS = ["apply", "sql", *(f"dialect {name}" for name in ("VALUE", "mariadb", "mysql", "postgresql", "sqlite"))]
-COMMANDS = "jobs.clear jobs.failed jobs.health jobs.pause jobs.push jobs.restart jobs.resume jobs.status jobs.workers migrate.install"
 DELIVERY_FIELDS = "blocked_by ended learn note_start place progress result result_error started wait_reason"
 BREAKS = {
     "DefiningMethods.schedule(catch_up) changed default": "Pass `catch_up=False`",
@@ -39,7 +38,6 @@ BREAKS = {
     "sqlqueue.install.exclude_from_autogenerate removed": "`exclude_from_autogenerate()` is gone",
     **{f"{name} removed": "The names that 1.0 calls deprecated are gone." for name in DEPRECATED.split()},
     **{f"sqlqueue install --{flag}": "Use `sqlqueue migrate` for `install --apply`" for flag in INSTALL_FLAGS},
-    **{f"sqlqueue.cli.{name} removed": "`sqlqueue.cli` exports only `main`." for name in COMMANDS.split()},
     **{f"Delivery.{name} removed": "`Delivery` has lost fields and methods" for name in DELIVERY_FIELDS.split()},
     **{f"{name} changed kind": "are `type` statements" for name in ("AnyKey", "CallNext", "Middleware")},
 }
@@ -77,8 +75,11 @@ def matters(breakage, before):
         return False
     if breakage.kind.name == "CLASS_REMOVED_BASE" and not lost_bases(breakage, before):
         return False
+    # The commands' modules hold click callbacks, whose flags `surface.py` checks. Only `main` is called from Python.
+    if breakage.obj.path.startswith("sqlqueue.cli."):
+        return breakage.obj.name == "main"
     # Of the modules inside these packages only what the package exports is public.
-    inner = re.match(r"sqlqueue\.(cli|middleware|web|testing)\.(?!plugin)(.+)", breakage.obj.path)
+    inner = re.match(r"sqlqueue\.(middleware|web|testing)\.(?!plugin)(.+)", breakage.obj.path)
     return inner is None or not set(before[inner[1]].exports).isdisjoint(inner[2].split("."))
 
 
