@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.workflows.counts import Change
 
-__all__ = ["BatchInfo", "get_batch", "list_batches"]
+__all__ = ["MAX_FAILED_IDS", "BatchInfo", "get_batch", "list_batches"]
 
 
 MAX_FAILED_IDS = 1000

@@ -7,17 +7,18 @@ from dataclasses import asdict
 
 import click
 
-from sqlqueue._admin.batch_queries import BatchInfo
+from sqlqueue._admin.batch_queries import MAX_FAILED_IDS, BatchInfo
 from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue
 
 from .app import Failure, open_queue, takes_database
-from .job_options import JOB_ID, takes_json, takes_limit
-from .output import add_to_total, format_time, print_fields, print_json, print_table, say_if_cut
+from .job_options import JOB_ID, reports_json, takes_json, takes_limit
+from .output import add_to_total, format_time, print_fields, print_json, print_report, print_table, say_if_cut
 
 __all__ = ["batches"]
 
 BAR_WIDTH = 30
+MAX_SHOWN_IDS = 10
 WATCH_PAUSE = 0.5
 
 
@@ -76,6 +77,7 @@ def show(id: int, watch: bool, as_json: bool) -> None:
     if as_json:
         print_json(_as_json(batch))
         return
+    _say_if_ids_are_cut(batch, len(batch.failed_ids) > MAX_SHOWN_IDS)
     print_fields(
         {
             "id": batch.id,
@@ -93,6 +95,7 @@ def show(id: int, watch: bool, as_json: bool) -> None:
 
 @batches.command()
 @click.argument("id", type=JOB_ID)
+@reports_json
 @takes_database
 def cancel(id: int) -> None:
     """
@@ -102,8 +105,9 @@ def cancel(id: int) -> None:
     """
     queue = open_queue()
     if not queue.batches.cancel(id):
+        print_report(cancelled=False)
         raise Failure(f"batch {id} is already {_state(_find(queue, id))}")
-    click.echo(f"batch {id} is cancelled: members that have not started are skipped")
+    print_report(f"batch {id} is cancelled: members that have not started are skipped", cancelled=True)
 
 
 def _find(queue: Queue, id: int) -> BatchInfo:
@@ -113,15 +117,20 @@ def _find(queue: Queue, id: int) -> BatchInfo:
     return batch
 
 
+def _say_if_ids_are_cut(batch: BatchInfo, is_cut: bool) -> None:
+    say_if_cut(is_cut, f"sqlqueue jobs list --batch {batch.id} --state failed")
+
+
 def _as_json(batch: BatchInfo) -> dict[str, object]:
+    _say_if_ids_are_cut(batch, batch.failed > len(batch.failed_ids) == MAX_FAILED_IDS)
     return asdict(batch) | {"progress": batch.progress}
 
 
 def _describe_failures(batch: BatchInfo) -> str:
     if not batch.failed_ids:
         return str(batch.failed)
-    ids = ", ".join(map(str, batch.failed_ids[:10]))
-    more = ", …" if len(batch.failed_ids) > 10 else ""
+    ids = ", ".join(map(str, batch.failed_ids[:MAX_SHOWN_IDS]))
+    more = ", …" if len(batch.failed_ids) > MAX_SHOWN_IDS else ""
     return f"{batch.failed}: {ids}{more} (sqlqueue failed show {batch.failed_ids[0]})"
 
 

@@ -15,7 +15,7 @@ from sqlqueue._queue import Queue, parts_of
 
 from .app import warn
 from .errors import Failure, WrongUsage
-from .output import print_lines
+from .output import confirm, print_lines, print_report
 
 __all__ = ["read_assignments", "retry_changed"]
 
@@ -41,12 +41,13 @@ def read_assignments(assignments: Sequence[str]) -> dict[str, TypedText]:
 def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dry_run: bool) -> None:
     retries = parts_of(queue).admin.changed_retries
     if (plan := retries.check(id, changes)) is None:
+        print_report(missing_ids=[id])
         raise Failure(f"there is no failed job {id}")
     if plan.rewind is not None:
         print_lines([f"job {id} continues from «{changes.from_step}»:", *describe_rewind(plan.rewind)])
     if not dry_run:
         if plan.rewind is not None and not yes:
-            click.confirm("Forget these steps and retry the job? (--yes does not ask)", abort=True, err=True)
+            confirm("Forget these steps and retry the job?")
         if (retried := retries.retry(id, changes, plan.failed_at)) is None:
             raise Failure(f"job {id} was retried or deleted meanwhile, so this command has changed nothing")
         _, report = retried
@@ -54,6 +55,6 @@ def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dr
     if plan.warning is not None:
         warn(plan.warning)
     how = f" {changes.describe()}" if changes.changes_arguments else ""
-    print_lines([f"1 job {'would be ' if dry_run else ''}put back{how}"])
+    print_report(f"1 job {'would be ' if dry_run else ''}put back{how}", changed=1)
     if plan.has_steps and plan.rewind is None:
         click.echo("its finished steps keep their results: only --from-step runs them with the new arguments")

@@ -13,8 +13,8 @@ from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import parts_of
 
 from .app import Decorator, WrongUsage, open_queue, takes_database
-from .job_options import open_with_cutoff
-from .output import add_to_total, printable
+from .job_options import open_with_cutoff, reports_json
+from .output import add_to_total, print_report, printable
 
 takes_queues: Decorator = click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
 
@@ -22,6 +22,7 @@ takes_queues: Decorator = click.argument("queues", nargs=-1, required=True, meta
 @click.command()
 @takes_queues
 @click.option("--force", is_flag=True, help="Required, because deleted jobs cannot be restored.")
+@reports_json
 @takes_database
 def clear(queues: Sequence[str], force: bool) -> None:
     """
@@ -34,15 +35,19 @@ def clear(queues: Sequence[str], force: bool) -> None:
         raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} permanently: add --force to confirm")
     queue, last_id = open_with_cutoff(last_queued_id)
     with_jobs = [row.queue for row in queue.stats(limit=1)]
+    total = 0
     for name in names:
         count = parts_of(queue).admin.controls.clear(name, last_id)
         add_to_total("deleted", count)
-        click.echo(f"{name}: {plural(count, 'job')} deleted")
+        total += count
+        line = f"{name}: {plural(count, 'job')} deleted"
+        print_report(line, changed=total, queues=[{"queue": name, "changed": count}])
         _suggest(name, with_jobs, "has jobs")
 
 
 @click.command()
 @takes_queues
+@reports_json
 @takes_database
 def pause(queues: Sequence[str]) -> None:
     """
@@ -55,12 +60,13 @@ def pause(queues: Sequence[str]) -> None:
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in check_queues(queues):
         queue.pause(name)
-        click.echo(f"{name} is paused: sqlqueue resume {name}")
+        print_report(f"{name} is paused: sqlqueue resume {name}", paused=[name])
         _suggest(name, with_jobs, "has jobs")
 
 
 @click.command()
 @takes_queues
+@reports_json
 @takes_database
 def resume(queues: Sequence[str]) -> None:
     """
@@ -69,12 +75,15 @@ def resume(queues: Sequence[str]) -> None:
     queue = open_queue()
     paused = queue.paused()
     for name in check_queues(queues):
-        was_paused = queue.resume(name)
-        click.echo(f"{name} resumed" if was_paused else f"{name} is not paused")
+        if queue.resume(name):
+            print_report(f"{name} resumed", resumed=[name])
+        else:
+            print_report(f"{name} is not paused", resumed=[])
         _suggest(name, paused, "is paused")
 
 
 @click.command()
+@reports_json
 @takes_database
 def restart() -> None:
     """
@@ -83,7 +92,7 @@ def restart() -> None:
     Workers embedded in other programs keep running.
     """
     open_queue().restart_workers()
-    click.echo("all workers will stop when their running jobs have finished")
+    print_report("all workers will stop when their running jobs have finished", requested=True)
 
 
 def _suggest(name: str, known: Sequence[str], fact: str) -> None:

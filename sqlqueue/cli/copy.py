@@ -10,6 +10,8 @@ from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 
 from .app import Failure, configure, find_queue, takes_database
+from .job_options import reports_json
+from .output import print_report
 
 __all__ = ["copy"]
 
@@ -17,6 +19,7 @@ __all__ = ["copy"]
 @click.command()
 @click.argument("source", metavar="FROM_URL")
 @click.argument("target", metavar="TO_URL")
+@reports_json
 @takes_database
 def copy(source: str, target: str) -> None:
     """
@@ -40,6 +43,9 @@ def copy(source: str, target: str) -> None:
 
         counts = copy_queue(parts_of(old).database, parts_of(new).database, tables, show_progress)
     jobs = plural(counts[tables.jobs.name], "job")
-    failed_jobs = plural(counts[tables.failed.name], "failed job")
-    click.echo(f"{jobs} and {failed_jobs} are in the new database")
-    click.echo("start workers only on the new database: the old one still has its rows")
+    failed_jobs = plural(counts[tables.failed.name], "failed or cancelled job")
+    print_report(
+        f"{jobs} and {failed_jobs} are in the new database",
+        "start workers only on the new database: the old one still has its rows",
+        rows=counts,
+    )

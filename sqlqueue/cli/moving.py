@@ -22,7 +22,8 @@ from sqlqueue._tasks.moving import MovingLibrary, Report
 from ._types import choice
 from .app import Decorator, load_jobs, open_whole_queue, read_url, setting, split_list, takes_app, with_options
 from .errors import Failure, WrongUsage, in_one_line
-from .output import print_lines
+from .job_options import reports_json
+from .output import print_report
 from .task_apps import NO_LIBRARY, import_task_app
 
 __all__ = ["hand_back", "take_over"]
@@ -37,6 +38,7 @@ takes_move: Decorator = with_options(
         "--import", "imports", multiple=True, metavar="MODULE", help="Import a module that has tasks. Repeatable."
     ),
     click.option("--library", type=choice(["celery", "dramatiq"]), help="Whose tasks to move, if you use both."),
+    reports_json,
     takes_app,
 )
 
@@ -190,10 +192,11 @@ def _reporting(*, dry_run: bool) -> Iterator[Report]:
         raise Failure("interrupted: run the same command again to move the rest") from None
     finally:
         moved = [f"{verb} {plural(count, 'task')} of {queue}." for queue, count in report.moved.items() if count]
-        print_lines(moved or [f"{verb} no tasks."])
+        print_report(*moved or [f"{verb} no tasks."], moved=+report.moved, dry_run=dry_run, ended=report.ended)
         if report.ended:
-            click.echo(f"{'Would end' if dry_run else 'Ended'} {plural(report.ended, 'revoked or expired task')}.")
-        print_lines([*report.describe_left(), *report.notes])
+            print_report(f"{'Would end' if dry_run else 'Ended'} {plural(report.ended, 'revoked or expired task')}.")
+        left = [kind._asdict() | {"count": count} for kind, count in report.left.items()]
+        print_report(*report.describe_left(), *report.notes, left=left, notes=report.notes)
 
 
 def _exit(report: Report) -> None:

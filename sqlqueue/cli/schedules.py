@@ -13,8 +13,8 @@ from sqlqueue._schedules.schedules import run_and_describe
 from sqlqueue._schedules.values import ScheduleInfo
 
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
-from .job_options import takes_json
-from .output import add_to_total, print_json, print_lines, say_if_cut, table
+from .job_options import reports_json, takes_json
+from .output import add_to_total, print_json, print_lines, print_report, say_if_cut, table
 
 __all__ = ["schedules"]
 
@@ -62,6 +62,7 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
 
 @schedules.command()
 @click.argument("name")
+@reports_json
 @takes_database
 def pause(name: str) -> None:
     """
@@ -69,11 +70,12 @@ def pause(name: str) -> None:
     """
     if not open_queue().schedules.pause(name):
         raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
-    click.echo(f"{name} is paused: sqlqueue schedules resume {name}")
+    print_report(f"{name} is paused: sqlqueue schedules resume {name}", paused=[name])
 
 
 @schedules.command()
 @click.argument("name")
+@reports_json
 @takes_database
 def resume(name: str) -> None:
     """
@@ -81,11 +83,12 @@ def resume(name: str) -> None:
     """
     if not open_queue().schedules.resume(name):
         raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
-    click.echo(f"{name} resumed")
+    print_report(f"{name} resumed", resumed=[name])
 
 
 @schedules.command()
 @click.argument("name")
+@reports_json
 @takes_database
 def run(name: str) -> None:
     """
@@ -104,12 +107,13 @@ def run(name: str) -> None:
     parts.registry.import_all()
     if parts.database.shard is not None and name not in parts.schedules.by_name and queue.schedules.get(name) is None:
         raise NotHere(f"there is no schedule {name}")
-    _, message = run_and_describe(queue.schedules, name)
-    click.echo(message)
+    pushed, message = run_and_describe(queue.schedules, name)
+    print_report(message, pushed=[pushed] if pushed else [])
 
 
 @schedules.command()
 @click.argument("name")
+@reports_json
 @takes_database
 def forget(name: str) -> None:
     """
@@ -117,7 +121,7 @@ def forget(name: str) -> None:
     """
     if not open_queue().schedules.forget(name):
         raise NotHere(f"there is no schedule {name}")
-    click.echo(f"{name} is deleted")
+    print_report(f"{name} is deleted", deleted=[name])
 
 
 def _cells(info: ScheduleInfo) -> tuple[object, ...]:

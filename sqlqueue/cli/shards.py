@@ -133,6 +133,8 @@ def _merged(values: Mapping[str, Any]) -> Any:
     """
     Merge the shards' JSON values: add numbers, "or" flags, and join collections, whose items name their shard.
     """
+    if None in values.values():  # unknown on one shard
+        return None
     first = next(iter(values.values()))
     if isinstance(first, dict):
         return {f"{name}: {key}": item for name, value in values.items() for key, item in value.items()}

@@ -12,8 +12,8 @@ from sqlqueue._queue import parts_of
 
 from ._types import DURATION
 from .app import Failure, open_queue, takes_database
-from .job_options import takes_json, takes_limit
-from .output import format_time, print_json, print_table, say_if_cut
+from .job_options import reports_json, takes_json, takes_limit
+from .output import format_time, print_json, print_report, print_table, say_if_cut
 
 REFUSALS = {
     "duplicate": "this key already has a signal, whose value is kept; to send several values",
@@ -25,6 +25,7 @@ REFUSALS = {
 @click.argument("key")
 @click.argument("value", required=False)
 @click.option("--expire-after", type=DURATION, default="30d", show_default=True, help="Keep the key for this time.")
+@reports_json
 @takes_database
 def signal(key: str, value: str | None, expire_after: float) -> None:
     """
@@ -37,15 +38,17 @@ def signal(key: str, value: str | None, expire_after: float) -> None:
     queue = open_queue(shards="one")
     database = parts_of(queue).database
     answer = database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
+    print_report(answer=answer)
     if answer != "accepted":
         raise Failure(f"{answer}: {REFUSALS[answer]}, use «sqlqueue post» and context.receive()")
-    click.echo(answer)
+    print_report(answer)
 
 
 @click.command()
 @click.argument("key")
 @click.argument("value", required=False)
 @click.option("--expire-after", type=DURATION, default="30d", show_default=True, help="Keep the value for this time.")
+@reports_json
 @takes_database
 def post(key: str, value: str | None, expire_after: float) -> None:
     """
@@ -56,7 +59,7 @@ def post(key: str, value: str | None, expire_after: float) -> None:
     parsed = _parsed(value)
     queue = open_queue(shards="one")
     parts_of(queue).database.write(lambda connection: queue.post(connection, key, parsed, expire_after=expire_after))
-    click.echo("posted")
+    print_report("posted", posted=True)
 
 
 def _parsed(value: str | None) -> object:

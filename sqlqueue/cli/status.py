@@ -20,13 +20,14 @@ from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.upkeep.heartbeat import MAX_LISTED
 
 from .app import Failure, open_queue, takes_database
-from .job_options import takes_json
+from .job_options import reports_json, takes_json
 from .output import (
     add_to_total,
     cut,
     format_time,
     print_json,
     print_lines,
+    print_report,
     printable,
     say_if_cut,
     table,
@@ -36,6 +37,7 @@ from .output import (
 MAX_SHOWN_BATCHES = 10
 MAX_SHOWN_JOBS = 20
 WATCH_PAUSE = 2.0
+ALL_BATCHES = "sqlqueue batches list --unfinished"
 
 
 @click.command()
@@ -65,15 +67,19 @@ def status(watch: bool, as_json: bool) -> None:
             "paused": queue.paused(),
         }
         print_json(report)
-        say_if_cut(len(batches) > MAX_SHOWN_BATCHES, "sqlqueue batches list --unfinished")
+        say_if_cut(len(batches) > MAX_SHOWN_BATCHES, ALL_BATCHES)
         return
-    lines = _status(queue)
+    lines, is_cut = _status(queue)
     print_lines(lines)
+    say_if_cut(is_cut and not watch, ALL_BATCHES)  # a redraw counts the lines of stdout
     if watch:
         _watch(queue, len(lines))
 
 
-def _status(queue: Queue) -> list[str]:
+def _status(queue: Queue) -> tuple[list[str], bool]:
+    """
+    The lines of the status, and whether they leave out batches.
+    """
     stats = queue.stats()
     failures = queue.failed.count()
     counts = [(*by_state(row).values(), row.total) for row in stats]
@@ -97,7 +103,7 @@ def _status(queue: Queue) -> list[str]:
     for batch in batches[:MAX_SHOWN_BATCHES]:
         title = f"batch {batch.id} {printable(batch.name)}".rstrip()
         lines.append(f"{title}: {batch.progress} % of {plural(batch.total, 'member')}")
-    return [*lines, "and more: sqlqueue batches list --unfinished"] if len(batches) > MAX_SHOWN_BATCHES else lines
+    return lines, len(batches) > MAX_SHOWN_BATCHES
 
 
 def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
@@ -128,7 +134,9 @@ def _watch(queue: Queue, height: int) -> None:
             seen = found
             running = [f"  {job}" for worker in found.values() for job in _running(worker)]
             rate = sum(rates[name] for name in rates.keys() & found.keys())
-            lines = [*_status(queue), f"{rate:.1f} runs per second"]
+            lines, is_cut = _status(queue)
+            lines += [f"and more: {ALL_BATCHES}"] if is_cut else []
+            lines.append(f"{rate:.1f} runs per second")
             hidden = len(running) - MAX_SHOWN_JOBS
             lines += [*running[:MAX_SHOWN_JOBS], f"  and {hidden} more"] if hidden > 0 else running
             # Move the cursor to the start of the previous output, and erase from there.
@@ -150,6 +158,10 @@ def workers(as_json: bool) -> None:
     queue = open_queue()
     found = queue.workers()
     moment = parts_of(queue).database.now()
+    if any(len(worker.running) >= MAX_LISTED for worker in found):
+        listed = {id for worker in found for id in worker.running}
+        is_cut = any(job.id not in listed for job in queue.find(state="running", limit=len(listed) + 1))
+        say_if_cut(is_cut, "sqlqueue jobs list --state running")
     if as_json:
         print_json([asdict(worker) for worker in found])
         return
@@ -186,6 +198,7 @@ def _condition(worker: WorkerInfo) -> str:
 
 
 @click.command()
+@reports_json
 @takes_database
 def health() -> None:
     """
@@ -197,9 +210,10 @@ def health() -> None:
     host = host_name().rpartition(":")[0]
     here = [worker for worker in queue.workers() if worker.name.startswith(f"{host}:")]
     alive = [worker for worker in here if worker.alive]
+    print_report(healthy=False)
     if not alive:
         last = f": the last one was seen at {format_time(here[-1].heartbeat)}" if here else ""
         raise Failure(f"no worker of {host} is alive{last}")
     if all(worker.trouble for worker in alive):
         raise Failure(f"worker {alive[0].name} is alive, but {printable(alive[0].trouble or '')}")
-    click.echo("healthy")
+    print_report("healthy", healthy=True)

@@ -41,8 +41,8 @@ def _forget(view: View) -> str:
 
 
 def _run(view: View) -> str:
-    has_pushed, message = run_and_describe(view.queue.schedules, view.path["name"])
-    if not has_pushed:
+    pushed, message = run_and_describe(view.queue.schedules, view.path["name"])
+    if not pushed:
         raise Unchanged(message)
     return message
 

@@ -4,13 +4,14 @@ Commands print true numbers, and delete no more than was confirmed.
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import click
 import pytest
 
 from sqlqueue import JobContext
-from tests.support.cli import done
+from tests.support.cli import cut_short, done
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, held_at, push
 
@@ -40,6 +41,7 @@ def test_status_says_when_workers_run_more_jobs_than_they_list(queue, database):
     with SteppedWorker(queue, concurrency=101) as worker, held_at(gate, worker, 101):
         worker.maintain(10)
         assert "1 worker with at least 100 running jobs" in done("status", "--url", database.url)
+        assert len(json.loads(cut_short("workers", "--json", "--url", database.url))[0]["running"]) == 100
 
 
 def test_progress_in_the_millions_is_not_rounded(queue, database):

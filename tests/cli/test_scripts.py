@@ -51,12 +51,24 @@ def test_each_list_says_on_stderr_that_it_is_cut(two_of_each, command, form):
 
 
 @pytest.mark.any_database
-def test_status_as_json_says_that_its_batches_are_cut(two_of_each, command, monkeypatch):
+def test_a_batch_says_that_the_ids_of_its_failed_members_are_cut(queue, command, monkeypatch):
+    with queue.begin() as session:
+        id = batch([queue.job(name="a", max_attempts=1)(lambda: 1 / 0).bind()] * 11).push(session).id
+    queue.drain()
+    said = f"there are more: sqlqueue jobs list --batch {id} --state failed\n"
+    assert [command(f"batches show {id} {form}").stderr for form in ("", "--json")] == [said, ""]
+    for module in ("cli.batches", "_admin.batch_queries"):
+        monkeypatch.setattr(f"sqlqueue.{module}.MAX_FAILED_IDS", 10)
+    assert [command(f"batches {line} --json").stderr for line in (f"show {id}", "list")] == [said, said]
+
+
+@pytest.mark.any_database
+def test_status_says_that_its_batches_are_cut(two_of_each, command, monkeypatch):
     assert command("status --json").stderr == ""
     monkeypatch.setattr("sqlqueue.cli.status.MAX_SHOWN_BATCHES", 1)
     result = command("status --json")
     assert len(json.loads(result.stdout)["unfinished_batches"]) == 1
-    assert result.stderr == "there are more: sqlqueue batches list --unfinished\n"
+    assert result.stderr == command("status").stderr == "there are more: sqlqueue batches list --unfinished\n"
 
 
 @pytest.mark.any_database

@@ -12,7 +12,7 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Queue
 from sqlqueue.web import dashboard
-from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
+from tests.support.cli import cut_short, directory, done, refused  # noqa: F401  # a fixture
 from tests.support.releases import TODAY
 from tests.support.workers import push, work_off
 
@@ -46,7 +46,7 @@ def test_the_command_line_shows_the_largest_backlogs_and_filters_by_key(queue, d
     counts = [(row["fair_by"][:7], row["queue"], row["pending"], row["delayed"]) for row in keys]
     assert (counts[:2], counts[-1]) == ([("<b>", "default", 3, 0), ("a/0/b", "default", 2, 0)], ("b", "default", 0, 4))
     assert [row["fair_by"] for row in ask("jobs", "keys", "--queue", "mail")] == ["B"]
-    assert done("jobs", "keys", "--limit", "1", "--url", database.url).splitlines()[1].split()[:7] == ["<b>", "default", *"30000"]
+    assert cut_short("jobs", "keys", "--limit", "1", "--url", database.url).splitlines()[1].split()[:7] == ["<b>", "default", *"30000"]
     for row in keys:
         assert len(ask("jobs", "list", "--fair-by", row["fair_by"])) == row["pending"] + row["delayed"]
     (job,) = ask("jobs", "list", "--fair-by", "Zoë")

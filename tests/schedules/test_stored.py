@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, Key, NotTransactional, OptionError, Queue, batch
 from sqlqueue.testing import Clock
-from tests.support.cli import done, refused
+from tests.support.cli import cut_short, done, refused
 from tests.support.internals import tables_of
 from tests.support.rows import jobs_in
 from tests.support.schedules import at, look, pushed_times, store, waiting
@@ -169,7 +169,7 @@ def test_stored_schedules_on_the_command_line(queue, database, observer, report)
     for name in ("a_1", "ab1", "c"):
         store(queue, name, report.bind(1), every="1h30m")
     assert [schedule["name"] for schedule in json.loads(done("schedules", "list", "--search", "A_", "--json", *url))] == ["a_1"]
-    assert done("schedules", "list", "--limit", "2", *url).endswith("Every 90 minutes\n")
+    assert cut_short("schedules", "list", "--limit", "2", *url).endswith("Every 90 minutes\n")
     assert [queue.schedules.list(limit=1, offset=offset)[0].name for offset in (0, 3)] == ["z", "c"]
     done("schedules", "pause", "c", *url)
     assert {schedule.name for schedule in queue.schedules.upcoming(3)} == {"a_1", "ab1", "z"}

@@ -126,6 +126,6 @@ def test_copy_moves_one_shard_and_leaves_the_other(deploy, urls, tmp_path, monke
         cli(f"push tick --shard {name}")
     monkeypatch.setenv("SHOP_SHARDS", json.dumps(urls | {"us": (new := f"sqlite:///{tmp_path}/new.db")}))
     cli("migrate")
-    assert "2 jobs and 0 failed jobs are in the new database" in cli(f"copy {urls['us']} {new}").output
+    assert "2 jobs and 0 failed or cancelled jobs are in the new database" in cli(f"copy {urls['us']} {new}").output
     with shop.create() as queue:
         assert [run.shard for run in queue.drain()] == ["eu", "us", "us"]

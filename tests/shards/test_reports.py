@@ -15,12 +15,13 @@ from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
-from sqlqueue import Queue, Worker
+from sqlqueue import Queue, Worker, migrations
 from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.support.apps import sharded_shop as shop
 from tests.support.apps.sharded_shop import cli
+from tests.support.cli import run
 from tests.support.internals import wait_for_shards
 from tests.support.workers import eventually
 
@@ -55,6 +56,27 @@ def test_a_bulk_command_leaves_what_reaches_a_later_shard_meanwhile(queue, monke
     cli(command)
     assert [us.lookup(id).state for id in late] == ["failed", "pending"]
     assert "had been cancelled" not in "".join(said)
+
+
+def test_changes_on_all_shards_are_one_json_value(queue):
+    def ask(line):
+        return json.loads(cli(f"{line} --json").stdout)
+
+    Clock(queue).advance(1)
+    report = ask("failed retry --all --dry-run")
+    assert (report["changed"], report["dry_run"], report["shards"]["us"]["changed"], report["failed_shards"]) == (2, True, 1, {})
+    assert ask("pause mail")["paused"] == ["mail"]
+    assert ask("migrate")["version"] == migrations.VERSION
+    assert [pushed["shard"] for pushed in ask("schedules run yearly")["pushed"]] == ["eu"]
+    declined = run("failed", "forget", "--all", "--json", input="y\nn\n")
+    assert (declined.exit_code, json.loads(declined.stdout)["changed"], queue.shard("us").failed.count()) == (1, 1, 1)
+
+
+def test_json_does_not_change_the_exit_code_on_shards(queue, deploy, tmp_path):
+    assert json.loads(cli("health --json", 1).stdout)["healthy"] is False
+    deploy(asia=f"sqlite:///{tmp_path}/missing.db")
+    report = json.loads(cli("clear default --force --json", 1).stdout)
+    assert (report["changed"], list(report["failed_shards"])) == (3, ["asia"])
 
 
 def test_a_retry_moves_the_jobs_of_every_shard(queue):

@@ -29,12 +29,18 @@ def refused(code: int, *arguments: str, **options: Any) -> str:
 
 
 def done(*arguments: str, **options: Any) -> str:
-    """The output of a command that succeeds. It may only warn that there is no worker, as in most tests, or that a list is cut."""
+    """The output of a command that succeeds. It may only warn that there is no worker, as in most tests."""
     result = run(*arguments, **options)
     assert result.exit_code == 0, result.output + result.stderr
-    assert [
-        line for line in result.stderr.splitlines() if not line.startswith(("warning: no live worker takes jobs", "there are more"))
-    ] == []
+    assert [line for line in result.stderr.splitlines() if not line.startswith("warning: no live worker takes jobs")] == []
+    return result.stdout
+
+
+def cut_short(*arguments: str, **options: Any) -> str:
+    """The output of a list that succeeds, and says on stderr that it is cut."""
+    result = run(*arguments, **options)
+    assert result.exit_code == 0, result.output + result.stderr
+    assert [line.partition(":")[0] for line in result.stderr.splitlines()] == ["there are more"]
     return result.stdout
 
 

@@ -4,6 +4,7 @@ How `take-over` and `hand-back` find the application, and what they refuse.
 
 from __future__ import annotations
 
+import json
 import socket
 import subprocess
 import sys
@@ -62,6 +63,13 @@ def url(redis):
 def test_the_application_is_found(write, url, command, code, module, options):
     write(code, module)
     assert "Moved no tasks." in done(command, "env:OLD", "mail", "--app", *options.split(), env={"OLD": url})
+
+
+@both_commands
+def test_a_move_is_reported_as_json(write, url, queue, command):
+    write(DRAMATIQ)
+    report = json.loads(done(command, url, "mail", "--app", "moving", "--dry-run", "--json"))
+    assert report | {"notes": []} == {"moved": {}, "dry_run": True, "ended": 0, "left": [], "notes": []}
 
 
 def test_an_application_that_the_loader_attaches_is_found(write, url, database):

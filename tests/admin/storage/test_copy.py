@@ -75,7 +75,7 @@ def test_a_copied_queue_goes_on_where_the_old_one_was(old: Queue, url: str, fres
     target = fresh_database.url
     done("migrate", "--url", target)
     said = done("copy", url, target)
-    assert "54 jobs and 1 failed job are in the new database" in said
+    assert "54 jobs and 1 failed or cancelled job are in the new database" in said
     with Queue(target) as new:
         new.job(name="step")(lambda what: None)
         assert rows(old, url) == rows(new, target)

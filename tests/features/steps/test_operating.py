@@ -15,7 +15,7 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Release
 from sqlqueue.web import dashboard
-from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
+from tests.support.cli import cut_short, directory, done, refused  # noqa: F401  # a fixture
 from tests.support.steps import failing, send, start
 
 pytestmark = [pytest.mark.any_database, pytest.mark.usefixtures("directory")]
@@ -105,7 +105,7 @@ def test_the_command_refuses_a_late_signal_and_a_bad_key(shop, database):
     assert "key must be" in refused(2, "signal", "", "--url", database.url)
 
 
-def test_reports_list_the_signals_that_nobody_has_taken(shop, clock, command):
+def test_reports_list_the_signals_that_nobody_has_taken(shop, clock, command, database):
     assert (command("signals"), "untaken" in page(shop, "/")) == ("no untaken signals\n", False)
     id = start(shop, lambda context: context.wait_for("<b>"))
     shop.drain()
@@ -114,7 +114,7 @@ def test_reports_list_the_signals_that_nobody_has_taken(shop, clock, command):
     clock.advance(60)
     command("signal", "typo", "--expire-after", "1h")
     assert [line.split()[-2:] for line in command("signals").splitlines()[1:]] == [[str(id), "<b>"], ["-", "typo"]]
-    assert len(command("signals", "--limit", "1").splitlines()) == 2
+    assert len(cut_short("signals", "--limit", "1", "--url", database.url).splitlines()) == 2
     text = page(shop, "/")
     assert (f'&lt;b&gt; <a class="detail" href="/jobs/{id}">' in text, "secret" in text) == (True, False)
     clock.advance(hours=1, seconds=1)
