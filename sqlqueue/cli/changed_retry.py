@@ -52,6 +52,7 @@ def retry_changed(queue: Queue, id: int, changes: RetryChanges, *, yes: bool, dr
             raise Failure(f"job {id} was retried or deleted meanwhile, so this command has changed nothing")
         _, report = retried
         warn(*report.warnings())
+        print_report(*report.describe_children(), children=len(report.children))
     if plan.warning is not None:
         warn(plan.warning)
     how = f" {changes.describe()}" if changes.changes_arguments else ""

@@ -336,7 +336,7 @@ def wrap(context, error):
 def test_a_parent_fails_at_once_for_its_child_and_is_retried_after_it(shop, quote, doomed, handle):
     id = doomed(handle)
     assert statuses(shop.drain()) == ["released", "failed", "failed"]
-    assert "retry the failed children, and then this job" in shop.lookup(id).last_error
+    assert "retry this job, which also retries its failed children" in shop.lookup(id).last_error
     quote.repaired["fails"] = "5"
     for name in ("quote", "flow"):
         shop.failed.retry(name=name)
