@@ -116,6 +116,15 @@ def test_a_locked_job_is_named_and_the_others_are_cancelled(queue, engine, ids, 
     assert (result.exit_code, json.loads(result.stdout)) == (1, {"changed": 2, "dry_run": False, "locked_ids": [min(ids)]})
 
 
+def test_a_child_whose_id_is_in_a_later_group_is_not_missing(queue, url):
+    leaf = queue.job(name="leaf", queue="leaves")(lambda: None)
+    id = start(queue, lambda context: context.join("all", [leaf.bind()] * 501))
+    queue.drain(queues="default")
+    queue.cancel(id, children=True)
+    result = run("failed", "retry", *(str(job.id) for job in queue.failed.list(limit=1000)), *url)
+    assert (result.exit_code, result.stdout) == (0, "502 jobs put back\n")
+
+
 @pytest.mark.parametrize("by_id", [True, False])
 def test_the_guides_retry_resumes_a_cancelled_tree(queue, url, by_id):
     leaf = queue.job(name="leaf", queue="leaves")(lambda number: number)

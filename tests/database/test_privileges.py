@@ -104,6 +104,8 @@ def write(queue, session, job, ids):
     assert queue.batches.get(growing).total == 2
     receiver = queue.find(name="receive")[0].id
     queue.cancel(receiver, children=True), queue.failed.retry(id=receiver, from_step="first")
+    with queue.begin() as own:
+        assert queue.cancel(receiver, children=True, session=own)
     queue.failed.forget(all=True), queue.clear("default"), queue.restart_workers(), queue.last_restart()
 
 

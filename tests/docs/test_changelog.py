@@ -1,5 +1,5 @@
 """
-Each release in the changelog says first what could harm its users, then what they must do, and then the rest.
+Each release in the changelog says first what its users must do and what could have harmed them, and then the rest.
 """
 
 from __future__ import annotations
@@ -21,12 +21,10 @@ def test_the_releases_are_found() -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_release_begins_with_data_loss_and_then_upgrading(release: str) -> None:
+def test_a_release_begins_with_upgrading_and_data_loss(release: str) -> None:
     text = RELEASES[release]
     sections = re.findall(r"^### (.+)$", text, re.MULTILINE)
-    expected = [DATA_LOSS] if DATA_LOSS in sections else []
-    if release != FIRST_RELEASE:
-        expected.append(UPGRADING)
+    expected = [UPGRADING] * (release != FIRST_RELEASE) + [DATA_LOSS] * (DATA_LOSS in sections)
     assert text.lstrip().startswith("### "), "nothing stands before the first section"
     assert sections[: len(expected)] == expected
     assert len(sections) == len(set(sections))

@@ -200,8 +200,17 @@ def test_the_progress_of_a_job_is_read(queue):
 
 def test_a_job_is_cancelled(queue):
     names = example("results", "def write_invoice")
-    example("results", "queue.cancel", names)
+    example("results", "queue.cancel(unwanted.id)", names)
     assert queue.failed.get(names["unwanted"].id).reason == "cancelled"
+    example("results", "session=session", names)
+    assert queue.failed.count(reason="cancelled") == 2
+
+
+def test_a_cancellation_pushes_its_reaction(queue, capsys):
+    names = example("results", "on_cancel", example("results", "def write_invoice"))
+    queue.cancel(names["transcribe"].enqueue_now(7).id)
+    queue.drain()
+    assert capsys.readouterr().out == "recording 7 is no longer being transcribed\n"
 
 
 def test_a_push_during_a_run_is_not_dropped(shop, queue):

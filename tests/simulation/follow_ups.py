@@ -1,5 +1,5 @@
 """
-`on_failure`: each failure but a cancellation pushes one job, which outlives whatever then happens to the failed one.
+F4, F6: each failure or cancellation pushes one job, which outlives whatever then happens to the one that has ended.
 """
 
 from __future__ import annotations

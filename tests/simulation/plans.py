@@ -26,6 +26,7 @@ LIMITS: dict[str, dict[str, int]] = {
 """For each handler, the limits that it needs a slot of, with their sizes."""
 WITH_RETRY_ON = ("picky", "tenant", "transactional")
 WITH_ON_FAILURE = ("picky", "single", "exclusive", "transactional")
+WITH_ON_CANCEL = ("plain", "single", "transactional")
 FEATURES = ("unique", "ordered", "limits", "delays", "deadlines", "lanes", "workflows")
 
 

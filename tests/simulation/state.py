@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.simulation.plans import WITH_ON_FAILURE, WITH_RETRY_ON, JobPlan, Plan
+from tests.simulation.plans import WITH_ON_CANCEL, WITH_ON_FAILURE, WITH_RETRY_ON, JobPlan, Plan
 
 LEASE, BACKOFF = 1.25, 1
 """Hours. A lease ends during its second hour, also with the grace period that SQLite adds."""
@@ -258,7 +258,7 @@ class Model:
     def fail(self, job: Job, reason: str, *, is_settled: bool = False) -> None:
         job.reason = reason
         self.failed.append(job)
-        if job.plan.handler in WITH_ON_FAILURE and reason != "cancelled":
+        if job.plan.handler in (WITH_ON_CANCEL if reason == "cancelled" else WITH_ON_FAILURE):
             self.follow_ups.append((job.id, job.plan))
         self.leave(job, "failed", is_settled=is_settled)
 

@@ -20,7 +20,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import BatchInfo, Discard, Fail, FailedJob, Fixed, JobContext, JobInfo, Key, Queue, Release, Retry, Sensitive, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import worker_dies
-from tests.simulation.plans import WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
+from tests.simulation.plans import WITH_ON_CANCEL, WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
 from tests.simulation.state import BACKOFF, LEASE
 from tests.support.internals import run_of
 
@@ -120,6 +120,8 @@ class Application:
             options[name] = options[name] | {"retry_on": ValueError}
         for name in WITH_ON_FAILURE:
             options[name] = options[name] | {"on_failure": follow_up}
+        for name in WITH_ON_CANCEL:
+            options[name] = options[name] | {"on_cancel": follow_up}
         return {
             name: self.queue.job(name=name, backoff=Fixed(BACKOFF * HOUR), **given)(transactional if name == "transactional" else plain)
             for name, given in options.items()
