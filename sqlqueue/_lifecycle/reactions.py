@@ -65,19 +65,17 @@ def find_notes(connection: sa.Connection, tables: Tables, names: Collection[str]
     keys = tables.keys.c
     failed = tables.failed.c
     name = sa.select(failed.name).where(failed.id == keys.job_id).scalar_subquery()
-    # A range uses the primary key. Digits sort before letters in each of PostgreSQL's collations.
-    is_note = keys.key.between(_key_of(0), f"{KeyKind.CANCEL_NOTE}:a")
-    query = sa.select(keys.key).where(is_note, sa.func.coalesce(name, "").in_(["", *names]))
+    query = sa.select(keys.key).where(_is_note(tables), sa.func.coalesce(name, "").in_(["", *names]))
     return connection.scalars(query.limit(MAX_IDS_PER_STATEMENT)).all()
 
 
-def has_new_notes(connection: sa.Connection, tables: Tables, ids: Sequence[int], seconds: float) -> bool:
+def has_new_notes(connection: sa.Connection, tables: Tables, seconds: float) -> bool:
     """
-    Whether one of up to 500 jobs has got a cancel note in the last seconds, and there are workers.
+    Whether a cancel note was written in the last seconds, and there are workers.
     """
     keys = tables.keys.c
     is_new = keys.expires_at > after(microseconds(NOTES_KEPT - seconds))
-    query = sa.select(keys.key).where(keys.key.in_(map(_key_of, ids)), is_new, sa.select(tables.workers.c.id).exists())
+    query = sa.select(keys.key).where(_is_note(tables), is_new, sa.select(tables.workers.c.id).exists())
     return connection.scalar(query.limit(1)) is not None
 
 
@@ -102,6 +100,11 @@ def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, no
     if bound := [job for row in rows for job in _bind(registry, row, targets[row.id], row.worker is not None)]:
         enqueue(connection, tables, [(job, None) for job in bound])
     return len(locked)
+
+
+def _is_note(tables: Tables) -> sa.ColumnElement[bool]:
+    # A range uses the primary key. Digits sort before letters in each of PostgreSQL's collations.
+    return tables.keys.c.key.between(_key_of(0), f"{KeyKind.CANCEL_NOTE}:a")
 
 
 def _key_of(id: int) -> str:

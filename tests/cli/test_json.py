@@ -59,7 +59,7 @@ def test_every_command_that_reports_something_has_json():
 
 
 def test_a_retry_reports_what_it_has_changed_skipped_and_missed(ask, ids):
-    nothing = {"changed": 0, "dry_run": False, "missing_ids": [], "duplicates": 0, "skipped_cancelled": 0}
+    nothing = {"changed": 0, "dry_run": False, "missing_ids": [], "children": 0, "duplicates": 0, "skipped_cancelled": 0}
     some = f"{ids[0]},{ids[3]}"
     assert ask("failed retry --all --dry-run") == nothing | {"changed": 2, "dry_run": True, "skipped_cancelled": 1}
     assert ask(f"failed retry {some} --dry-run") == nothing | {"changed": 1, "dry_run": True, "missing_ids": [ids[3]]}

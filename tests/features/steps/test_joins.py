@@ -177,8 +177,7 @@ def test_a_cancellation_skips_the_children_that_have_not_started(shop, joining):
     assert [run.arguments.price for run in shop.drain()] == ["waits"]
     shop.failed.retry(id=id)
     shop.drain()
-    assert seen[0].results == [9, None]
-    assert seen[0].failures[1].endswith("was skipped")
+    assert seen[0] == [9, 2], "D1 the replay pushes the skipped child again"
 
 
 def test_a_retry_right_after_a_cancellation_lets_the_children_run(shop, joining):
