@@ -111,7 +111,9 @@ def _key_of(id: int) -> str:
     return f"{KeyKind.CANCEL_NOTE}:{id}"
 
 
-def _bind(registry: Registry, row: sa.Row[Any], target: Job[..., Any], is_running: bool) -> Iterator[BoundJob]:
+def _bind(
+    registry: Registry, row: sa.Row[*tuple[Any, ...]], target: Job[..., Any], is_running: bool
+) -> Iterator[BoundJob]:
     with suppress(ArgumentError):  # it is damaged, and has ended before a claim could notice
         stored = from_json(row.payload)
         payload = registry.encrypted(target.name, ended(stored, {}) if task_entry(stored) else row.payload)

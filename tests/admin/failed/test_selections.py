@@ -65,7 +65,7 @@ def test_many_ids_are_changed_in_groups_and_the_missing_ones_are_named(queue, en
         f"1000 of 1101 ids: 999 jobs {past} so far",
         f"Error: there is no failed job {ids[3]}, {10**12}",
     ]
-    assert len(commits) < 10
+    assert len(commits) < 13  # four for each group at most
     assert queue.failed.count() == 0
 
 
