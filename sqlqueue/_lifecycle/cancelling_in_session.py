@@ -9,10 +9,11 @@ from functools import partial
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, now, update_row
+from sqlqueue._database import database_of
 from sqlqueue._database.connections.fresh_reads import read_fresh, reads_may_lag
 from sqlqueue._database.dialects.unique_key_mutex import note_locked
 from sqlqueue._database.schema import Tables
+from sqlqueue._driver.edit import reveal_row
 from sqlqueue._features.steps.children import open_joins
 from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._features.unique.freeing import FreedKeys
@@ -72,7 +73,7 @@ class _Cancellation(Transition):
         if (row := connection.execute(locking, {"ids": [id]}).first()) is None:
             return False
         if reads_may_lag(connection):
-            update_row(connection, tables.jobs, id, due_at=now())  # plain reads show a row that they have changed
+            reveal_row(connection, tables, id)
         read_joins = partial(self.read, partial(open_joins, tables=tables, job_ids=[id]))
         cancel_locked(self, row, read_joins, with_parent=with_parent)
         return True
