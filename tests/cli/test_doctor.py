@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
@@ -25,6 +26,7 @@ from sqlqueue.web import dashboard
 from tests.support.cli import done, run
 from tests.support.installing import describe, run_script
 from tests.support.internals import tables_of
+from tests.support.relay import Scripted
 from tests.support.rows import put
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
@@ -269,3 +271,43 @@ def test_jobs_in_a_schema_that_no_worker_serves_are_found(fresh_database):
     assert "1 problem found" in found
     for tenant in tenants.values():
         tenant.close()
+
+
+@pytest.mark.parametrize("key", [None, "order:1"])
+def test_a_relay_whose_broker_is_down_is_named_without_the_application(queue: Queue, database: Database, key: str | None) -> None:
+    def problems() -> list[str]:
+        result = run("doctor", "--url", database.url, "--json")
+        found = [one["problem"] for one in json.loads(result.stdout)["problems"]]
+        assert result.exit_code == bool(found)
+        return [problem.partition(", the oldest due since 20")[0] for problem in found if "relay" in problem]
+
+    broker = Scripted()
+    broker.answer = broker.be_away
+    events = queue.relay("events", broker)
+    events.enqueue_now("orders.paid", {"order": 1}, key=key)
+    events.enqueue_now("orders.paid", b"bytes", key=key)
+    events.options(delay=7200).enqueue_now("orders.paid", "not due")
+    queue.chunked(name="no_relay", queue="other")(lambda items: None).enqueue_now({"id": "a", "topic": "b", "body": "c"})
+    with SteppedWorker(queue, "events") as worker:
+        worker.run_until(lambda: worker.counts["released"])
+        assert problems() == [], "a short outage"
+    Clock(queue).advance(hours=1)
+    assert problems() == [], "no worker has tried, which is another finding"
+    named = ["the relay events has not delivered 2 messages"]
+    with SteppedWorker(queue) as worker:
+        worker.stalled.add("slots")
+        worker.advance(0)
+        assert queue.find(name="events", state="running")
+        assert problems() == named, "during a try"
+        worker.stalled.clear()
+        worker.run_until(lambda: worker.counts["released"])
+        assert problems() == named, "between two tries"
+        assert "sqlqueue jobs list --name events" in findings(database)
+        queue.pause("events")
+        assert problems() == []
+        queue.resume("events")
+    with events.capture():
+        Clock(queue).advance(minutes=1)
+        queue.drain()
+    with SteppedWorker(queue):
+        assert problems() == []

@@ -13,6 +13,7 @@ from sqlqueue._consumer.lanes import Lane, find_lanes, in_lane
 from sqlqueue._database import by_primary_key, by_ready_index, now
 from sqlqueue._database.schema import FAR, Instant, Query, Tables
 from sqlqueue._driver.states import Reservation, has_lease, is_parked, lease_end, waits_for
+from sqlqueue._model.jobs.messages import MESSAGE_PATTERN
 from sqlqueue._model.runs.held_job import Progress
 
 from .records import JobRecord
@@ -24,6 +25,7 @@ __all__ = [
     "by_state",
     "count_short_queues",
     "info_of",
+    "late_relays",
     "limited_stats",
     "oldest_unfinished",
     "queue_stats",
@@ -200,6 +202,19 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
         for name, since in connection.execute(sa.select(first.name, sa.func.min(first.due_at)).group_by(first.name)):
             oldest[name] = min(since, oldest.get(name, since))
     return oldest
+
+
+def late_relays(connection: sa.Connection, tables: Tables, due_before: datetime) -> Sequence[Sequence[Any]]:
+    """
+    The queue, name, number and earliest due time of each relay's messages that were first due before this time.
+
+    It reads the whole table. A message's state would not tell, because each try leases it or gives it a new due time.
+    """
+    jobs = tables.jobs.c
+    relay = (jobs.queue, jobs.name)
+    query = sa.select(*relay, sa.func.count(), sa.func.min(jobs.due_at)).group_by(*relay).order_by(*relay)
+    query = query.where(jobs.due_at < due_before, jobs.payload.like(MESSAGE_PATTERN))
+    return connection.execute(by_primary_key(query, tables.jobs)).all()
 
 
 def _add_up(queue: str, lanes: list[QueueStats], limit: int) -> QueueStats:

@@ -10,10 +10,12 @@ from .chunked import ITEM
 from .job import BoundJob
 from .stored_keys import Spellings
 
-__all__ = ["NO_ID", "BoundMessage"]
+__all__ = ["MESSAGE_PATTERN", "NO_ID", "BoundMessage"]
 
 NO_ID = str(uuid.UUID(int=0))
 ID_START = to_json({ITEM: {"id": NO_ID}}).index(NO_ID)
+MESSAGE_PATTERN = f'{{"{ITEM}":{{"id":"{NO_ID.replace("0", "_")}","topic":"%,"body":%'
+"""For LIKE. It matches the payload of a message, so that a process without the application can recognize a relay."""
 
 
 class BoundMessage(BoundJob):
