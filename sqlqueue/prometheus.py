@@ -26,6 +26,7 @@ from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
 from ._admin.storage.missing_keys import count_waiting_for_keys
 from ._database.connections.reporting import reporting
 from ._model.jobs.registry import Registry
+from ._model.telemetry.tracing import untraced
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError
 from .events import (
@@ -53,6 +54,7 @@ STATUSES: Mapping[type[FinalEvent], str] = {
 }
 COUNT_LIMIT = 10_000  # rows counted at each scrape; larger counts are cached
 MAX_REMEMBERED_QUEUES = 1000
+NO_SHARD = ""
 RUN_SECONDS_BUCKETS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
 
 
@@ -106,7 +108,7 @@ class Metrics:
         for name in shards:
             errors.labels(name)
         self.registry.register(_Runs(parts.registry, runs, seconds, [(name,) for name in shards] or [()]))
-        self.registry.register(_Shards(shards) if shards else _Queues(queue))
+        self.registry.register(_Databases(shards or {NO_SHARD: queue}))
 
     def asgi_app(self) -> Callable[..., Any]:
         """
@@ -175,7 +177,7 @@ class _Runs(Collector):
         return [*self._runs.collect(), *self._seconds.collect()]
 
 
-class _Queues(Collector):
+class _Queues:
     """
     Reads the queues' gauges from the database at each scrape. Every worker is scraped, so large counts are cached.
     """
@@ -186,9 +188,6 @@ class _Queues(Collector):
         self._cache = Cache()
         self._seen: dict[str, None] = {}
         """Queues that have had jobs, the most recent last."""
-
-    def describe(self) -> list[Any]:
-        return []  # else the registry would ask the database when the program starts
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         jobs = GaugeMetricFamily("sqlqueue_jobs", "Queued jobs. Reserved ones are running.", labels=["queue", "state"])
@@ -288,26 +287,33 @@ class _Queues(Collector):
         ]
 
 
-class _Shards(Collector):
+class _Databases(Collector):
     """
-    The gauges of all shards. An unreachable one has only `sqlqueue_database_up`.
+    The gauges of the database, or of all shards. A silent one has only `sqlqueue_database_up`.
+
+    It is not waited for, because a scrape that times out reports nothing.
     """
 
     def __init__(self, shards: Mapping[str, Queue]) -> None:
         self._collectors = {name: _Queues(shard) for name, shard in shards.items()}
 
     def describe(self) -> list[Any]:
-        return []
+        return []  # else the registry would ask the database when the program starts
 
     def collect(self) -> list[Metric]:
         merged: dict[str, Metric] = {}
-        for name, answer in ask_shards(self._collectors, lambda name: list(self._collectors[name].collect())).items():
+        for name, answer in ask_shards(self._collectors, self._read).items():
+            label = {} if name == NO_SHARD else {"shard": name}
             families = [_up(0)] if isinstance(answer, Exception) else answer
             for family in families:
                 total = merged.setdefault(family.name, Metric(family.name, family.documentation, family.type))
                 for sample in family.samples:
-                    total.add_sample(sample.name, {**sample.labels, "shard": name}, sample.value)
+                    total.add_sample(sample.name, sample.labels | label, sample.value)
         return list(merged.values())
+
+    def _read(self, name: str) -> list[GaugeMetricFamily]:
+        with untraced():
+            return list(self._collectors[name].collect())
 
 
 def _up(value: int) -> GaugeMetricFamily:
