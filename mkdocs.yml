@@ -48,6 +48,7 @@ nav:
       - guides/middleware.md
       - guides/events.md
       - guides/relay.md
+      - guides/receiving.md
       - guides/shards.md
       - guides/developing.md
       - guides/testing.md
@@ -58,6 +59,7 @@ nav:
       - recipes/sqlmodel.md
       - recipes/django.md
       - recipes/sentry.md
+      - recipes/large-arguments.md
       - recipes/celery.md
       - recipes/leaving-a-broker.md
       - recipes/dramatiq-rq-arq.md

@@ -1,3 +1,3 @@
 """
-Two services with a database each, and RabbitMQ between them: every paid order is shipped exactly once.
+Two services with a database each, and RabbitMQ or Redis between them: every paid order is shipped exactly once.
 """

@@ -3,12 +3,13 @@ The sending service. `python -m outbox.shop` takes an order, and `sqlqueue work 
 """
 
 import os
+from datetime import timedelta
 
 from sqlalchemy import String, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from sqlqueue import Queue
-from sqlqueue.relay import RabbitMQ
+from sqlqueue.relay import RabbitMQ, RedisStreams
 
 
 class Base(DeclarativeBase):
@@ -23,7 +24,9 @@ class Order(Base):
 
 engine = create_engine(os.environ.get("SHOP_URL", "sqlite:///shop.db"))
 queue = Queue(engine, metadata=Base.metadata)
-events = queue.relay("events", RabbitMQ(os.environ.get("RABBITMQ_URL", "amqp://localhost"), exchange="shop"))
+url = os.environ.get("BROKER_URL", "amqp://localhost")
+broker = RedisStreams(url) if url.startswith("redis") else RabbitMQ(url, exchange="shop")
+events = queue.relay("events", broker, keep=timedelta(days=7))  # kept messages can be sent again
 
 
 def sell(session: Session, item: str) -> Order:
