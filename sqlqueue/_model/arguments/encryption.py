@@ -120,6 +120,7 @@ class Keyring:
         For display: decrypt the arguments that were encrypted only because the producer lacked the job's code.
 
         What the producer knew to be sensitive stays hidden, as the job's code here may lack `Sensitive`.
+        The type table is that of all arguments.
         """
         unknown = [name for name, value in payload.items() if value == PRECAUTION]
         if not unknown or not is_encrypted(payload):
@@ -128,7 +129,7 @@ class Keyring:
             plain = self.decrypt(payload)
         except MissingKey, TamperedValue:
             plain = dict.fromkeys(unknown, HIDDEN)
-        return {**payload, **{name: plain[name] for name in unknown}}
+        return {**payload, **{name: plain[name] for name in unknown}, RESERVED: plain.get(RESERVED, {})}
 
     def can_decrypt(self, payload: Mapping[str, Any]) -> bool:
         try:
