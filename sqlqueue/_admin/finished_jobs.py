@@ -4,10 +4,12 @@
 
 import asyncio
 import builtins
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any, TypedDict, Unpack
 
+from sqlqueue._model.jobs.options import check_id
+from sqlqueue._model.logs import log
 from sqlqueue.errors import OptionError
 
 from .jobs.job_filter import JobFilter
@@ -15,6 +17,7 @@ from .jobs.records import JobRecord
 from .jobs.search_terms import argument_terms
 from .jobs.states import FINISHED, check_state
 from .reports import Reports
+from .reruns import RerunReport, Reruns, check_selection, without_repeats
 
 __all__ = ["FinishedFilters", "FinishedJobs"]
 
@@ -31,13 +34,14 @@ class FinishedFilters(TypedDict, total=False):
     before: datetime | None
     arguments: Mapping[str, Any] | None
     batch: int | None
+    after_id: int | None
     before_id: int | None
     fair_by: str | None
 
 
 class FinishedJobs:
     """
-    List and count the jobs that have finished and are still kept. All methods take the same filters:
+    List, count and rerun the jobs that have finished and are still kept. All methods take the same filters:
 
     - `queue`, `name`, `batch`, `fair_by`: exactly this one.
     - `state`: `"done"`, `"discarded"` or `"skipped"`.
@@ -45,10 +49,12 @@ class FinishedJobs:
     - `arguments`: values by name. A name may also be that of a field inside an argument, and a value may be an item of
       a list. For a registered job, an argument that was left out counts as its default.
     - `before_id`: only lower ids. Pass the last id of one page to get the next.
+    - `after_id`: only higher ids.
     """
 
-    def __init__(self, reports: Reports) -> None:
+    def __init__(self, reports: Reports, reruns: Reruns) -> None:
         self._reports = reports
+        self._reruns = reruns
 
     def list(self, *, limit: int = 50, **filters: Unpack[FinishedFilters]) -> builtins.list[JobRecord]:
         """
@@ -76,6 +82,56 @@ class FinishedJobs:
         `count` without blocking the event loop.
         """
         return await asyncio.to_thread(lambda: self.count(**filters))
+
+    def rerun(self, id: int | Iterable[int] | None = None, **filters: Unpack[FinishedFilters]) -> RerunReport:
+        """
+        Push finished jobs again as new jobs, the oldest first, up to 100 in each transaction of the queue's own.
+
+        Each has its origin's arguments, headers, queue, priority, attempts, timeout, fair key and order key, and names
+        it in `JobRecord.rerun_of`. It is due now, and has no unique key, deadline, chain, batch or steps.
+
+        Filters take the jobs that match before the first push, and only done ones unless you give a `state`. Of a job
+        and its earlier reruns they take one.
+
+        A job is left out with a warning if its `Sensitive` arguments were not kept, if its arguments no longer fit its
+        code, or if it is a task of Celery or Dramatiq.
+
+        Args:
+            id: one id or several.
+
+        Raises:
+            OptionError: neither `id` nor a filter is given, or both are.
+
+        Example:
+            `queue.finished.rerun(name="send_receipt", since=deployed_at)`
+        """
+        wanted = check_selection(_filter(filters), has_ids=id is not None)
+        search = self._reports.search()
+        search.registry.import_all()
+        report = RerunReport()
+        if id is None:
+            ids, report.repeats = without_repeats(search, search.ids(search.tables.finished, wanted))
+        else:
+            is_several = isinstance(id, Iterable) and not isinstance(id, str | bytes)
+            ids = sorted(set(map(check_id, id if is_several else [id])))  # type: ignore[arg-type]  # is_several
+        try:
+            self._reruns.push(ids, report)
+        except BaseException as error:
+            if report.pushed:
+                error.add_note(f"the jobs up to {max(report.pushed)} were pushed again, of those up to {ids[-1]}")
+            raise
+        finally:
+            for origin, reason in report.left_out.items():
+                log.warning("job %d is left out of the rerun: %s", origin, reason)
+        return report
+
+    async def rerun_async(
+        self, id: int | Iterable[int] | None = None, **filters: Unpack[FinishedFilters]
+    ) -> RerunReport:
+        """
+        `rerun` without blocking the event loop.
+        """
+        return await asyncio.to_thread(lambda: self.rerun(id, **filters))
 
 
 def _filter(filters: FinishedFilters) -> JobFilter:

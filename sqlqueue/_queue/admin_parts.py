@@ -13,6 +13,7 @@ from sqlqueue._admin.failed.failed_jobs import FailedJobs
 from sqlqueue._admin.finished_jobs import FinishedJobs
 from sqlqueue._admin.output.following import Followers
 from sqlqueue._admin.reports import Reports
+from sqlqueue._admin.reruns import Reruns
 from sqlqueue._admin.results import Results
 from sqlqueue._consumer.deliveries import Deliveries
 from sqlqueue._database.queue_database import QueueDatabase
@@ -43,7 +44,8 @@ class AdminParts:
         self.controls: Controls = Controls(database, registry, self.deliveries.follow_up)
         self.changed_retries: ChangedRetries = ChangedRetries(database, registry, pusher.max_payload)
         self.failed: FailedJobs = FailedJobs(database, self.changed_retries)
-        self.finished: FinishedJobs = FinishedJobs(self.reports)
+        self.reruns: Reruns = Reruns(database, pusher)
+        self.finished: FinishedJobs = FinishedJobs(self.reports, self.reruns)
         self.results: Results = Results(database, registry)
         self.output: Followers = Followers(database)
         self.batches: Batches = Batches(database, pusher, self.results)

@@ -21,7 +21,7 @@ __all__ = ["CURRENT_SHARD", "FIRST_ANSWER", "HasShards", "on_all_shards"]
 
 CURRENT_SHARD = "sqlqueue.shard"
 FIRST_ANSWER = "sqlqueue.first_answer"
-ID_OPTIONS = ("id", "ids", "more_ids", "batch", "before_id")
+ID_OPTIONS = ("id", "ids", "more_ids", "batch", "after_id", "before_id")
 VERSIONS = ("version", "previous_version")  # the lowest one counts, not their sum
 
 type Question = Callable[[QueueDatabase], object]

@@ -106,6 +106,7 @@ def write(queue, session, job, ids):
     queue.cancel(receiver, children=True), queue.failed.retry(id=receiver, from_step="first")
     with queue.begin() as own:
         assert queue.cancel(receiver, children=True, session=own)
+    assert all(report.pushed for report in (queue.finished.rerun(ids.done), queue.finished.rerun(name="kept")))
     queue.failed.forget(all=True), queue.clear("default"), queue.restart_workers(), queue.last_restart()
 
 

@@ -136,7 +136,7 @@ PAGES = {
         "# Reports",
         "The return types of `queue.stats()`, `queue.lookup()` and the [other queries](queue.md#reports-and-results).",
         *entries("QueueStats JobInfo JobRecord AttemptError StepInfo Output SignalInfo JobStats Progress"),
-        *entries("WorkerInfo BatchInfo ScheduleInfo FailedJob FailedGroup Reason"),
+        *entries("WorkerInfo BatchInfo ScheduleInfo FailedJob FailedGroup Reason RerunReport"),
         "[Troubleshooting](../operations/troubleshooting.md) explains each reason.",
     ],
     "middleware": ["# Middleware", "The guide shows how to write [custom middleware](../guides/middleware.md).", Entry("middleware")],

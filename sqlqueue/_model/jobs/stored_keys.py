@@ -37,7 +37,7 @@ class Spellings(NamedTuple):
 
 class StoredKey(str):
     """
-    A fair key that was read from a row. It may be a digest, which must not be hashed again.
+    A fair key or an order key that was read from a row. It may be a digest, which must not be hashed again.
     """
 
     __slots__ = ()
@@ -68,7 +68,7 @@ def stored_order(ordered_by: str | None) -> str | None:
     """
     if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith(DIGEST)):
         return ordered_by
-    return digest(ordered_by)
+    return str(ordered_by) if type(ordered_by) is StoredKey else digest(ordered_by)
 
 
 def fair_prefix(queue: object, priority: object) -> str:
@@ -82,7 +82,7 @@ def stored_fair_key(queue: object, priority: object, fair_by: str) -> str:
     The lane is part of the value, so statements need no condition on the queue, for which a planner might read the
     whole lane instead.
     """
-    return f"{fair_prefix(queue, priority)}{fair_by if type(fair_by) is StoredKey else stored_order(fair_by)}"
+    return f"{fair_prefix(queue, priority)}{stored_order(fair_by)}"
 
 
 def fair_key_in(stored: object) -> str | None:
