@@ -2,7 +2,7 @@
 Pushes kept jobs again, as new jobs that name their origin.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -29,12 +29,15 @@ from .jobs.records import origin_of
 from .jobs.search import Search
 from .jobs.states import is_kept
 
-__all__ = ["RerunReport", "Reruns", "check_selection", "without_repeats"]
+__all__ = ["RerunReport", "Reruns", "check_selection", "done_by_default", "without_repeats"]
 
 JOBS_PER_TRANSACTION = 100  # each takes a statement, as a bulk insert would not tell its id
 NOT_KEPT = "it has not finished, or is not kept"
 SENSITIVE = "its sensitive arguments were not kept"
 TASK = "it is a task of Celery or Dramatiq, whose message was not kept"
+
+type IsNew = Callable[[sa.Connection, int], bool]
+"""Says in the push's transaction whether a job is still to be pushed, for a caller that may repeat its call."""
 
 
 @dataclass(slots=True)
@@ -68,13 +71,13 @@ class Reruns:
         groups = in_groups(ids, JOBS_PER_TRANSACTION)
         return {id: problem for group in groups for id, problem in self._read(group)[1].items()}
 
-    def push(self, ids: Sequence[int], report: RerunReport) -> None:
+    def push(self, ids: Sequence[int], report: RerunReport, is_new: IsNew | None = None) -> None:
         """
         Push these jobs again in this order. If it raises, `report` has the transactions that were confirmed.
         """
         for group in in_groups(ids, JOBS_PER_TRANSACTION):
             jobs, problems = self._read(group)
-            written = self._database.write(partial(self._write, jobs)) if jobs else {}
+            written = self._database.write(partial(self._write, jobs, is_new)) if jobs else {}
             pushed = {origin: one.pushed.id for origin, one in written.items() if one.pushed}
             report.pushed |= pushed
             report.left_out |= problems
@@ -83,8 +86,9 @@ class Reruns:
             for one in written.values():
                 self._pusher.announce(one)
 
-    def _write(self, jobs: dict[int, BoundJob], connection: sa.Connection) -> dict[int, Written]:
-        return {origin: self._pusher.write_prepared(connection, job) for origin, job in jobs.items()}
+    def _write(self, jobs: dict[int, BoundJob], is_new: IsNew | None, connection: sa.Connection) -> dict[int, Written]:
+        origins = [origin for origin in jobs if is_new is None or is_new(connection, origin)]
+        return {origin: self._pusher.write_prepared(connection, jobs[origin]) for origin in origins}
 
     def _read(self, ids: Sequence[int]) -> tuple[dict[int, BoundJob], dict[int, str]]:
         """
@@ -130,13 +134,18 @@ class Reruns:
 
 def check_selection(wanted: JobFilter, *, has_ids: bool) -> JobFilter:
     """
-    Check that there are either ids or filters. Returns the filter, which takes only done jobs unless it names a state.
-
-    Discarded and skipped jobs were stopped on purpose, or replaced by newer ones.
+    Check that there are either ids or filters. Returns the filter to use.
     """
     has_filters = replace(wanted, headers=wanted.headers or None) != JobFilter(state="finished")
     if has_ids == has_filters:
         raise OptionError("select the jobs in exactly one way: by their ids, or by filters such as a name and a time")
+    return done_by_default(wanted)
+
+
+def done_by_default(wanted: JobFilter) -> JobFilter:
+    """
+    Narrow a filter for finished jobs to the done ones. The others were stopped on purpose, or replaced by newer jobs.
+    """
     return replace(wanted, state="done") if wanted.state == "finished" else wanted
 
 

@@ -5,14 +5,15 @@ The browser sends each request, with the position so far. Nothing runs in the ba
 drop the rest unnoticed: the page says how far it got, and can continue on any server.
 """
 
+import secrets
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, fields
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from itertools import islice
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import sqlalchemy as sa
 
@@ -21,6 +22,11 @@ from sqlqueue._admin.failed.failed_jobs import FailedJobs
 from sqlqueue._admin.failed.retry_reports import RetryReport
 from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import in_state
+from sqlqueue._admin.reruns import RerunReport, done_by_default, without_repeats
+from sqlqueue._database import microseconds
+from sqlqueue._database.schema import Tables
+from sqlqueue._features.unique.taking import take_once
+from sqlqueue._model.key_kinds import KeyKind, digest
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import Reason
@@ -33,9 +39,11 @@ from .problems import ERRORS, Unchanged, report_error
 from .selections import MAX_SELECTED, pack_ids, unpack_ids
 from .view import FILTER_FIELDS, PAGE_SIZE, Rendering, View
 
-__all__ = ["ACTIONS", "HANDLERS_GO_ON", "change_many", "confirmation"]
+__all__ = ["ACTIONS", "HANDLERS_GO_ON", "change_many", "confirmation", "is_first_time"]
 
-CARRIED_OVER = ("do", "back", "jobs", "state", "cutoff", "asleep_at", "skip_cancelled", "skip_wait")
+CARRIED_OVER = ("do", "back", "jobs", "state", "cutoff", "asleep_at", "skip_cancelled", "skip_wait", "nonce")
+FORM_KEPT_FOR = timedelta(days=1)
+MAX_NAMED = 20
 STEP_SECONDS = 1.0
 MIN_RATE = 0.1
 MAX_RATE = 1_000_000
@@ -58,14 +66,16 @@ class Action(NamedTuple):
     verb: str
     done: str
     consequence: str
-    on_failed: bool
+    state: Literal["failed", "queued", "finished"]
+    """That of the jobs that it takes."""
 
 
-RETRY = Action("Retry", "retried", "They start again with their first attempt.", on_failed=True)
-FORGET = Action("Delete", "deleted", "This cannot be undone.", on_failed=True)
-CANCEL = Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", on_failed=False)
-RUN = Action("Run", "made due", "They become due at once.", on_failed=False)
-ACTIONS = {"retry": RETRY, "forget": FORGET, "cancel": CANCEL, "run": RUN}
+RETRY = Action("Retry", "retried", "They start again with their first attempt.", "failed")
+FORGET = Action("Delete", "deleted", "This cannot be undone.", "failed")
+CANCEL = Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", "queued")
+RUN = Action("Run", "made due", "They become due at once.", "queued")
+RERUN = Action("Rerun", "pushed again", "They run again as new jobs, so their effects repeat.", "finished")
+ACTIONS = {"retry": RETRY, "forget": FORGET, "cancel": CANCEL, "run": RUN, "rerun": RERUN}
 
 
 @dataclass(slots=True)
@@ -77,6 +87,16 @@ class _Progress:
     """How many cancelled jobs a retry skips."""
     running: int
     """How many jobs were running when they were cancelled."""
+    left_out: int
+    """How many jobs cannot be pushed again."""
+
+
+def is_first_time(connection: sa.Connection, tables: Tables, what: object) -> bool:
+    """
+    Note that a form, or a part of its work, has arrived. Returns False if any server has noted that within a day.
+    """
+    key = KeyKind.FORM.prefix + digest(repr(what))
+    return take_once(connection, tables, key, microseconds(FORM_KEPT_FOR.total_seconds()))
 
 
 def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
@@ -85,10 +105,10 @@ def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
     """
     given = view.parameters
     action = _action(view)
-    if "jobs" in given or (len(ticked) == 1 and (action is not FORGET or "confirmed" in given)):
+    if "jobs" in given or (len(ticked) == 1 and (action not in (FORGET, RERUN) or "confirmed" in given)):
         return None
     form: dict[str, str] = {name: given[name] for name in ("do", "back", "cutoff") if name in given}
-    if action.on_failed and not (ticked and "cutoff" in form):
+    if action.state == "failed" and not (ticked and "cutoff" in form):
         form["cutoff"] = failure_cutoff(view.parts.database).isoformat()
     ids = ticked or _matching(view, action, form)
     page = {"has_more": len(ids) > MAX_SELECTED, "ticked": ticked, "cancelled": 0}
@@ -96,6 +116,11 @@ def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
     if action is RETRY and given.get("reason", "").lower() != Reason.CANCELLED:
         page["cancelled"] = len(_left_by_retry(view, ids, skips_cancelled=True)[0])
         form |= {} if ticked else {"skip_cancelled": "yes"}  # a filter takes cancelled jobs only if it asks for them
+    if action is RERUN:
+        form["nonce"] = secrets.token_urlsafe(12)
+        if not ticked:
+            ids, repeats = without_repeats(view.search(), ids)
+            page["repeats"] = len(repeats)
     if action is RUN:
         page["waiting"] = _count_suspended(view, ids, WAITS)
         page["sleeping"] = _count_suspended(view, ids, (Kind.SLEEP,))
@@ -107,7 +132,7 @@ def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
         "action": action,
         "fields": form | {"jobs": pack_ids(ids)},
         "total": len(ids),
-        "criteria": {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"},
+        "criteria": {name: form.get(name, given[name]) for name in FILTER_FIELDS if name in given and name != "exact"},
         "shown": view.search().records(JobFilter(among=ids), PAGE_SIZE) if len(ids) <= PAGE_SIZE else (),
     }
 
@@ -124,10 +149,10 @@ def _matching(view: View, action: Action, form: dict[str, str]) -> list[int]:
     if given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
         raise Unchanged("nothing was selected")
     tables = view.parts.database.tables
-    table = tables.failed if action.on_failed else tables.jobs
-    wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
+    table = {"failed": tables.failed, "queued": tables.jobs, "finished": tables.finished}[action.state]
+    wanted = done_by_default(view.filter(state=given.get("state", action.state)))
     if wanted.state == "all" or not wanted.covers(tables, table):
-        raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
+        raise OptionError(f"only {action.state} jobs can be {action.done}")
     form["state"] = wanted.state
     if not (ids := list(islice(view.search().ids(table, wanted), MAX_SELECTED + 1))):
         raise Unchanged("no job matches any more")
@@ -145,6 +170,7 @@ def change_many(view: View, ticked: Sequence[int], user: str) -> Rendering | str
     form: dict[str, object] = {name: given[name] for name in CARRIED_OVER if name in given}
     progress = _Progress(*(view.integer(field.name) or 0 for field in fields(_Progress)))
     report = RetryReport(duplicates=view.integer("duplicates") or 0, unserved=set(given.get("unserved", "").split()))
+    named = given.get("named", "").split()  # the first of the jobs that are left out
     if not progress.total:
         progress.total = len(ids)
         if action is RETRY:  # before any job runs, because a unique key is free again when its job has ended
@@ -155,13 +181,16 @@ def change_many(view: View, ticked: Sequence[int], user: str) -> Rendering | str
         form["jobs"] = pack_ids(ids)
     problem = None
     try:
-        if not _step(action, _applying(view, action, progress, report), ids, progress, rate):
-            return _closing_note(action, progress, _count_suspended(view, ids, WAITS) if action is RUN else 0, report)
+        apply = partial(_rerun, view, progress, named) if action is RERUN else _applying(view, action, progress, report)
+        if not _step(action, apply, ids, progress, rate):
+            waiting = _count_suspended(view, ids, WAITS) if action is RUN else 0
+            return _closing_note(action, progress, waiting, report, named)
     except ERRORS as error:
         problem = report_error(error)
     detail = f": {problem}" if problem else ""
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, progress.total, action.done, detail)
     form |= asdict(progress) | {"duplicates": report.duplicates, "unserved": " ".join(sorted(report.unserved))}
+    form["named"] = " ".join(named)
     return "bulk.html", {
         "title": f"{action.verb} {plural(progress.total, 'job')}",
         "action": action,
@@ -175,7 +204,7 @@ def change_many(view: View, ticked: Sequence[int], user: str) -> Rendering | str
 
 
 def _applying(view: View, action: Action, progress: _Progress, report: RetryReport) -> Apply:
-    if action.on_failed:
+    if action.state == "failed":
         changed_retries = view.parts.admin.changed_retries
         failures = FailedJobs(view.parts.database, changed_retries, cutoff=_moment(view, "cutoff"), report=report)
         change = failures.retry if action is RETRY else failures.forget
@@ -214,6 +243,21 @@ def _run(view: View, id: int) -> bool:
     return is_woken or view.queue.run_now(id)
 
 
+def _rerun(view: View, progress: _Progress, named: list[str], ids: Sequence[int]) -> int:
+    """
+    Push jobs again. "Continue" repeats a step whose answer was lost, so each job is noted with its push.
+    """
+    nonce = view.parameters.get("nonce") or secrets.token_urlsafe(12)
+    tables = view.parts.database.tables
+    report = RerunReport()
+    view.parts.admin.reruns.push(ids, report, lambda connection, id: is_first_time(connection, tables, (nonce, id)))
+    for id, reason in report.left_out.items():
+        log.warning("dashboard: job %d is left out of the rerun: %s", id, reason)
+    progress.left_out += len(report.left_out)
+    named += map(str, islice(report.left_out, max(MAX_NAMED - len(named), 0)))
+    return len(ids) - len(report.left_out)
+
+
 def _left_by_retry(view: View, ids: Sequence[int], *, skips_cancelled: bool) -> tuple[set[int], set[int]]:
     """
     The failed jobs that a retry skips: the cancelled ones, and all but the oldest of those with one unique key.
@@ -235,13 +279,17 @@ def _count_suspended(view: View, ids: Sequence[int], kinds: Sequence[Kind]) -> i
     return len(set(ids).intersection(view.search().ids(view.parts.database.tables.jobs, wanted)))
 
 
-def _closing_note(action: Action, progress: _Progress, waiting: int, report: RetryReport) -> str:
+def _closing_note(action: Action, progress: _Progress, waiting: int, report: RetryReport, named: Sequence[str]) -> str:
     notes = [f"{plural(progress.changed, 'job')} {action.done}"]
     if progress.cancelled:
         notes.append(f"{plural(progress.cancelled, 'cancelled job')} skipped")
     if waiting := min(waiting, progress.total - progress.changed):
         notes.append(f"{plural(waiting, 'job')} left waiting for a signal, children or the end of a sleep")
-    if (left := progress.total - progress.changed - progress.cancelled - waiting - report.duplicates) > 0:
+    if progress.left_out:
+        ids = ", ".join(named) + (" and more" if progress.left_out > len(named) else "")
+        notes.append(f"{plural(progress.left_out, 'job')} left out ({ids}): each one's page says why")
+    explained = progress.cancelled + progress.left_out + waiting + report.duplicates
+    if (left := progress.total - progress.changed - explained) > 0:
         notes.append(f"{left:,} had changed meanwhile or were locked")
     note = with_notes("; ".join(notes), [*report.notes(), HANDLERS_GO_ON] if progress.running else report.notes())
     if not progress.changed:
@@ -254,7 +302,7 @@ def _step(action: Action, apply: Apply, ids: Sequence[int], progress: _Progress,
     Change jobs for about a second. Returns whether any are left.
     """
     deadline = time.monotonic() + STEP_SECONDS
-    size = 200 if action.on_failed else 1  # queued jobs are changed one by one anyway
+    size = 1 if action.state == "queued" else 200  # queued jobs are changed one by one anyway
     if rate is not None:
         size = max(min(size, int(rate / 10)), 1)
     while group := ids[progress.seen : progress.seen + size]:

@@ -47,6 +47,14 @@ def _notes_if_running(view: View, id: int) -> list[str]:
     return [HANDLERS_GO_ON] if cancelled is not None and cancelled.worker else []
 
 
+def _rerun_job(view: View) -> str:
+    id = view.path["id"]
+    report = view.queue.finished.rerun(id)
+    if report.left_out:
+        raise Unchanged(f"job {id} cannot run again: {report.left_out[id]}")
+    return f"job {id} pushed again as job {report.pushed[id]}"
+
+
 def _cancel_batch(view: View) -> str:
     id = view.path["id"]
     if not view.queue.batches.cancel(id):
@@ -69,6 +77,7 @@ CHANGES: Mapping[str, Change] = {
     "/jobs/{id:int}/cancel": _cancel_job,
     "/jobs/{id:int}/cancel-tree": _cancel_tree,
     "/jobs/{id:int}/delete": _delete_job,
+    "/jobs/{id:int}/rerun": _rerun_job,
     "/batches/{id:int}/cancel": _cancel_batch,
     "/queues/{name}/pause": _pause_queue,
     "/queues/{name}/resume": _resume_queue,
