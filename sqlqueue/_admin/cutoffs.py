@@ -1,5 +1,5 @@
 """
-The last id or time that a bulk action covers, read as it starts. Jobs that are pushed or fail later are left alone.
+The last id or time that a bulk action covers, read as it starts. Jobs that are pushed or end later are left alone.
 """
 
 from datetime import datetime, timedelta
@@ -10,7 +10,7 @@ from sqlqueue._database import now
 from sqlqueue._database.queue_database import QueueDatabase
 from sqlqueue._database.schema import EARLIEST, FAR
 
-__all__ = ["failure_cutoff", "last_queued_id"]
+__all__ = ["failure_cutoff", "finish_cutoff", "last_queued_id"]
 
 
 def last_queued_id(database: QueueDatabase) -> int:
@@ -19,12 +19,19 @@ def last_queued_id(database: QueueDatabase) -> int:
 
 
 def failure_cutoff(database: QueueDatabase) -> datetime:
-    """
-    The instant after the newest failure. Ids would not do, because an old job can fail at any time.
+    return _after_newest(database, database.tables.failed.c.failed_at)
 
-    Nor would the current time: on SQLite a job that has just failed may have the same timestamp.
+
+def finish_cutoff(database: QueueDatabase) -> datetime:
+    return _after_newest(database, database.tables.finished.c.finished_at)
+
+
+def _after_newest(database: QueueDatabase, ended_at: sa.ColumnElement[datetime]) -> datetime:
     """
-    failed_at = database.tables.failed.c.failed_at
-    query = sa.select(failed_at).where(failed_at <= now()).order_by(failed_at.desc()).limit(1)
+    The instant after the newest ending. Ids would not do, because an old job can end at any time.
+
+    Nor would the current time: on SQLite a job that has just ended may have the same timestamp.
+    """
+    query = sa.select(ended_at).where(ended_at <= now()).order_by(ended_at.desc()).limit(1)
     newest: datetime | None = database.read(lambda connection: connection.scalar(query), autocommit=True)
     return EARLIEST if newest is None else min(newest, FAR) + timedelta.resolution  # a damaged time reads as the latest

@@ -17,7 +17,7 @@ from .jobs.records import JobRecord
 from .jobs.search_terms import argument_terms
 from .jobs.states import FINISHED, check_state
 from .reports import Reports
-from .reruns import RerunReport, Reruns, check_selection, without_repeats
+from .reruns import RerunReport, Reruns, select_origins
 
 __all__ = ["FinishedFilters", "FinishedJobs"]
 
@@ -105,12 +105,14 @@ class FinishedJobs:
         Example:
             `queue.finished.rerun(name="send_receipt", since=deployed_at)`
         """
-        wanted = check_selection(_filter(filters), has_ids=id is not None)
+        wanted = _filter(filters)
+        if (id is None) == (wanted == _filter({})):
+            raise OptionError("give either ids, or filters such as name and since")
         search = self._reports.search()
         search.registry.import_all()
         report = RerunReport()
         if id is None:
-            ids, report.repeats = without_repeats(search, search.ids(search.tables.finished, wanted))
+            ids, report.repeats = select_origins(search, wanted)
         else:
             is_several = isinstance(id, Iterable) and not isinstance(id, str | bytes)
             ids = sorted(set(map(check_id, id if is_several else [id])))  # type: ignore[arg-type]  # is_several
@@ -118,7 +120,7 @@ class FinishedJobs:
             self._reruns.push(ids, report)
         except BaseException as error:
             if report.pushed:
-                error.add_note(f"the jobs up to {max(report.pushed)} were pushed again, of those up to {ids[-1]}")
+                error.add_note(f"the jobs up to {max(report.pushed)} were pushed again: go on with the higher ids")
             raise
         finally:
             for origin, reason in report.left_out.items():

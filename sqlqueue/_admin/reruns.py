@@ -2,7 +2,7 @@
 Pushes kept jobs again, as new jobs that name their origin.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -22,14 +22,14 @@ from sqlqueue._model.jobs.options import PushOptions
 from sqlqueue._model.jobs.stored_keys import StoredKey, fair_key_in
 from sqlqueue._model.logs import log
 from sqlqueue._producer.pusher import Pusher
-from sqlqueue.errors import ArgumentError, OptionError, RegistrationError, UnknownJob
+from sqlqueue.errors import ArgumentError, RegistrationError, UnknownJob
 
 from .jobs.job_filter import MAX_ID, JobFilter
 from .jobs.records import origin_of
 from .jobs.search import Search
 from .jobs.states import is_kept
 
-__all__ = ["RerunReport", "Reruns", "check_selection", "done_by_default", "without_repeats"]
+__all__ = ["RerunReport", "Reruns", "done_by_default", "select_origins", "without_repeats"]
 
 JOBS_PER_TRANSACTION = 100  # each takes a statement, as a bulk insert would not tell its id
 NOT_KEPT = "it has not finished, or is not kept"
@@ -132,16 +132,6 @@ class Reruns:
         return BoundJob(row.name, registry.encrypted(row.name, row.payload), options, self._pusher)
 
 
-def check_selection(wanted: JobFilter, *, has_ids: bool) -> JobFilter:
-    """
-    Check that there are either ids or filters. Returns the filter to use.
-    """
-    has_filters = replace(wanted, headers=wanted.headers or None) != JobFilter(state="finished")
-    if has_ids == has_filters:
-        raise OptionError("select the jobs in exactly one way: by their ids, or by filters such as a name and a time")
-    return done_by_default(wanted)
-
-
 def done_by_default(wanted: JobFilter) -> JobFilter:
     """
     Narrow a filter for finished jobs to the done ones. The others were stopped on purpose, or replaced by newer jobs.
@@ -149,20 +139,29 @@ def done_by_default(wanted: JobFilter) -> JobFilter:
     return replace(wanted, state="done") if wanted.state == "finished" else wanted
 
 
-def without_repeats(search: Search, matches: Iterable[int]) -> tuple[list[int], list[int]]:
+def select_origins(search: Search, wanted: JobFilter) -> tuple[list[int], list[int]]:
+    """
+    `without_repeats` for a filter. All ids are read before the first push, or a long run would find its own reruns.
+
+    `after_id` continues an interrupted run, so it applies last: the reruns of the jobs below it are repeats too.
+    """
+    matches = search.ids(search.tables.finished, done_by_default(replace(wanted, after_id=None)))
+    origins, repeats = without_repeats(search, list(matches))
+    last = wanted.after_id or 0
+    return [id for id in origins if id > last], [id for id in repeats if id > last]
+
+
+def without_repeats(search: Search, ids: Sequence[int]) -> tuple[list[int], list[int]]:
     """
     Split a filter's ascending ids into the jobs to push, and the earlier reruns that would repeat one of those.
-
-    All ids are read before the first push, or a long run would find its own reruns as they finish.
     """
-    ids = list(matches)
     if not ids:
         return [], []
     finished = search.tables.finished.c
     query = sa.select(finished.id, finished.headers)
     query = query.where(finished.id.between(ids[0], ids[-1]), finished.headers.contains(RERUN_OF.name))
     origins = search.read(lambda connection: {row.id: origin_of(row.headers) for row in connection.execute(query)})
-    first: dict[int, int] = {}
+    first: dict[int, int] = {}  # of each rerun, the job that its line of reruns began with
     for id in sorted(origins):
         origin = origins[id] or id
         first[id] = first.get(origin, origin)

@@ -2,21 +2,25 @@
 `sqlqueue jobs rerun`: pushes kept jobs again.
 """
 
+import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import click
 
+from sqlqueue._admin.cutoffs import finish_cutoff
+from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import FINISHED
-from sqlqueue._admin.reruns import RerunReport, check_selection, without_repeats
+from sqlqueue._admin.reruns import RerunReport, select_origins
 from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import parts_of
 
 from ._types import choice
-from .app import WrongUsage, takes_database
-from .job_filters import filter_of, takes_filters
-from .job_options import JOB_ID, JOB_IDS, joined_ids, open_with_jobs, takes_json
-from .output import add_to_total, print_json, printable
+from .app import takes_database, user_code
+from .job_filters import selection_of, takes_selection
+from .job_options import open_with_cutoff, reports_json
+from .output import add_to_total, confirm, print_report, printable
 
 __all__ = ["rerun_jobs"]
 
@@ -24,69 +28,69 @@ MAX_LISTED = 20
 
 
 @click.command("rerun")
-@click.argument("ids", type=JOB_IDS, callback=joined_ids, nargs=-1, metavar="[ID]…")
-@click.option("--search", multiple=True, metavar="WORD", help="Only jobs that match, as in order_id=4711. Repeatable.")
 @click.option("--state", type=choice(FINISHED), help="Only jobs in this state. Filters take done jobs by default.")
-@takes_filters
-@click.option("--after-id", type=JOB_ID, metavar="ID", help="Only higher ids.")
-@click.option("--before-id", type=JOB_ID, metavar="ID", help="Only lower ids.")
+@takes_selection
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation, as a filter does on a terminal.")
 @click.option("--dry-run", is_flag=True, help="Only count the jobs, and name those that would be left out.")
-@takes_json
+@reports_json
 @takes_database
-def rerun_jobs(
-    ids: Sequence[int], search: Sequence[str], state: str | None, *, dry_run: bool, as_json: bool, **filters: Any
-) -> None:
+def rerun_jobs(*, yes: bool, dry_run: bool, **selection: Any) -> None:
     """
     Push finished jobs again, as new jobs.
 
-    Give the ids of kept jobs, or filters. Jobs that cannot run again, as their sensitive arguments were not kept, are
-    named and left out, and the exit code is 1. With --app, so are those whose arguments no longer fit the code.
+    Give the ids of kept jobs, or filters and arguments such as order_id=4711. A filter takes only the jobs that match
+    when the command begins. Tasks, and jobs whose sensitive arguments were not kept, are named and left out, and the
+    exit code is 1 then. With --app, so are jobs whose arguments no longer fit the code.
     """
-    if not all(map(str.strip, search)):  # as from an unset shell variable
-        raise WrongUsage("--search is empty: give a word, or leave it out")
-    wanted = check_selection(filter_of(search, state=state or "finished", **filters), has_ids=bool(ids))
-    admin = parts_of(open_with_jobs()).admin
-    finder = admin.reports.search()
+    ids, wanted = selection_of(default_state="done", **selection)
+    queue, cutoff = open_with_cutoff(finish_cutoff)
+    with user_code("imports"):
+        parts_of(queue).registry.import_all()
+    admin = parts_of(queue).admin
+    print_report(changed=0, dry_run=dry_run, pushed=[], left_out=[], repeats=0)
     report = RerunReport()
     selected = sorted(set(ids))
     if not ids:
-        selected, report.repeats = without_repeats(finder, finder.ids(finder.tables.finished, wanted))
+        wanted = replace(wanted, before=min(wanted.before or cutoff, cutoff))
+        selected, report.repeats = select_origins(admin.reports.search(), wanted)
+        if selected and not (yes or dry_run) and sys.stdin.isatty():
+            confirm(f"Run {plural(len(selected), 'job')} again?")
     if dry_run:
         report.left_out = admin.reruns.problems(selected)
-        _print_report(report, len(selected) - len(report.left_out), "would be", as_json=as_json)
+        _print_rerun(report, len(selected) - len(report.left_out), "would be pushed again", "would be left out")
     else:
         try:
             admin.reruns.push(selected, report)
         finally:
-            _print_report(report, len(report.pushed), "", as_json=as_json)
-            _advise_on_rest(selected, len(report.pushed) + len(report.left_out), has_ids=bool(ids))
+            _print_rerun(report, len(report.pushed), "pushed again", "is left out")
+            _advise_on_rest(selected, len(report.pushed) + len(report.left_out), wanted)
     if report.left_out:
         click.get_current_context().exit(1)
 
 
-def _print_report(report: RerunReport, count: int, tense: str, *, as_json: bool) -> None:
-    if as_json:
-        pushed = [{"id": id, "rerun_of": origin} for origin, id in report.pushed.items()]
-        left_out = [{"id": id, "reason": reason} for id, reason in report.left_out.items()]
-        print_json({"count": count, "pushed": pushed, "left_out": left_out, "repeats": len(report.repeats)})
-        return
-    done = f"{tense} pushed again".lstrip()
+def _print_rerun(report: RerunReport, count: int, done: str, left: str) -> None:
     add_to_total(done, count)
-    click.echo(f"{plural(count, 'job')} {done}")
+    lines = [f"{plural(count, 'job')} {done}"]
     if count <= MAX_LISTED:
-        for origin, id in report.pushed.items():
-            click.echo(f"job {origin} as job {id}")
+        lines += [f"job {origin} as job {id}" for origin, id in report.pushed.items()]
     if report.repeats:
-        click.echo(f"{plural(len(report.repeats), 'earlier rerun')} of the same jobs passed over")
+        lines.append(f"{plural(len(report.repeats), 'earlier rerun')} of the same jobs passed over")
+    pushed = [{"id": id, "rerun_of": origin} for origin, id in report.pushed.items()]
+    left_out = [{"id": id, "reason": reason} for id, reason in report.left_out.items()]
+    print_report(*lines, changed=count, pushed=pushed, left_out=left_out, repeats=len(report.repeats))
     for id, reason in report.left_out.items():
-        click.echo(f"job {id} {tense or 'is'} left out: {printable(reason)}", err=True)
+        click.echo(f"job {id} {left}: {printable(reason)}", err=True)
 
 
-def _advise_on_rest(selected: Sequence[int], seen: int, *, has_ids: bool) -> None:
+def _advise_on_rest(selected: Sequence[int], seen: int, wanted: JobFilter) -> None:
     """
     After an interruption, say how to go on. The same command would push the first jobs twice.
+
+    Its times are made absolute, as "2h" would mean other jobs later.
     """
     if 0 < seen < len(selected):
         last = selected[seen - 1]
-        advice = "give the higher ids" if has_ids else f"add --after-id {last} --before-id {selected[-1] + 1}"
+        times = {"--since": wanted.since, "--before": wanted.before}
+        options = " ".join(f"{name} {moment.isoformat()}" for name, moment in times.items() if moment)
+        advice = f"add --after-id {last} {options}" if options else "give the higher ids"
         click.echo(f"stopped after job {last}: to go on, {advice}", err=True)

@@ -79,6 +79,25 @@ def test_json_does_not_change_the_exit_code_on_shards(queue, deploy, tmp_path):
     assert (report["changed"], list(report["failed_shards"])) == (3, ["asia"])
 
 
+def test_a_rerun_takes_what_had_finished_on_each_shard_at_its_start(queue, monkeypatch):
+    def meanwhile(text="", **options):
+        if text == "-- shard us":
+            Clock(queue).advance(1)
+            queue.drain()  # a further job of us, and the rerun of eu
+
+    queue.route("write", keep=60)
+    queue.drain()
+    cli("push write --shard us")
+    report = json.loads(cli("jobs rerun --name write --json --dry-run").stdout)
+    assert (report["changed"], report["dry_run"], report["shards"]["us"]["changed"]) == (3, True, 2)
+    with monkeypatch.context() as patch:
+        patch.setattr(click, "echo", meanwhile)
+        cli("jobs rerun --name write")
+    assert [queue.shard(name).pending() for name in queue.shards] == [0, 2]
+    report = json.loads(cli("jobs rerun --name write --json").stdout)
+    assert [job["shard"] for job in report["pushed"]] == ["eu", "us", "us", "us"]
+
+
 def test_a_retry_moves_the_jobs_of_every_shard(queue):
     assert cli("failed retry --all --to-queue new").output.count("no live worker takes jobs from the queue new") == 2
     assert [queue.shard(name).pending("new") for name in queue.shards] == [1, 1]
@@ -125,6 +144,7 @@ def test_lists_and_changes_cover_all_shards_or_the_chosen_ones(queue):
     [
         *("jobs show 2", "jobs cancel 2", "jobs run 2", "jobs list --before-id 3", "jobs list --batch 1", "batches cancel 1"),
         *("failed show 1", "failed retry 1", "failed forget --id 1", "jobs cancel 2 --shard eu --shard us"),
+        *("jobs rerun 1", "jobs rerun --name write --after-id 1"),
         *("push write", "status --watch", "work --once"),
     ],
 )

@@ -324,3 +324,14 @@ def test_a_default_counts_only_beyond_the_positional_arguments_of_a_sender_witho
     app.task(name="deliver")(lambda order, version=1: None)
     app.finalize()
     assert found(queue, "version=1") == [("pending", old)]
+
+
+def test_tasks_are_left_out_of_a_rerun_because_their_messages_are_not_kept(queue, shop, celery, monkeypatch):
+    """F6: without its links, or the arguments inside its message, a task would do something else."""
+    monkeypatch.setattr(dramatiq.broker, "global_broker", broker := SqlQueueBroker(shop))
+    celery.task(name="task")(lambda number: None).delay(1)
+    dramatiq.actor(lambda number: None, actor_name="actor", broker=broker).send(1)
+    shop.drain().assert_all_done()
+    for one in (shop, queue):  # with and without the code
+        report = one.finished.rerun(state="done")
+        assert (report.pushed, [*report.left_out.values()]) == ({}, ["it is a task of Celery or Dramatiq, whose message was not kept"] * 2)

@@ -77,7 +77,7 @@ def test_a_step_whose_answer_was_lost_is_not_pushed_twice(page, queue, finish, m
     def lose_second_answer(route):
         if "seen=1&" in route.request.post_data:
             route.fetch(max_redirects=0)
-            route.abort()
+            route.abort("connectionrefused")
         else:
             route.continue_()
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import sys
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -270,14 +271,17 @@ def test_a_long_run_takes_no_job_that_finishes_meanwhile(queue, finish, note, ca
 
 def test_a_filter_takes_one_of_a_job_and_its_earlier_reruns(queue, finish, calls):
     first, second = finish(1, 2)
+    Clock(queue).advance(1)
     child = queue.finished.rerun(first).pushed[first]
     queue.drain()
     others = [queue.finished.rerun(id).pushed[id] for id in (child, first)]
     queue.drain()
     report = queue.finished.rerun(name="note")
     assert (list(report.pushed), report.repeats) == ([first, second], [child, *others])
-    report = queue.finished.rerun(after_id=second)
+    report = queue.finished.rerun(since=queue.lookup(child).finished_at)
     assert (list(report.pushed), report.repeats) == ([child], others)
+    report = queue.finished.rerun(name="note", after_id=first)
+    assert (list(report.pushed), report.repeats) == ([second], [child, *others])
 
 
 @pytest.mark.every_database
@@ -288,8 +292,9 @@ def test_the_command_pushes_by_id_and_by_filter(queue, database, finish, calls):
     assert text == f"1 job pushed again\njob {first} as job {new.id}\n"
     assert f"rerun of    job {first}\n" in done("jobs", "show", str(new.id), "--url", database.url)
     assert json.loads(done("jobs", "show", str(new.id), "--json", "--url", database.url))["rerun_of"] == first
-    report = json.loads(done("jobs", "rerun", "--search", "value=2", "--since", "1h", "--json", "--url", database.url))
-    assert report == {"count": 1, "pushed": [{"id": queue.find()[0].id, "rerun_of": second}], "left_out": [], "repeats": 0}
+    report = json.loads(done("jobs", "rerun", "value=2", "--since", "1h", "--json", "--url", database.url))
+    pushed = [{"id": queue.find()[0].id, "rerun_of": second}]
+    assert report == {"changed": 1, "dry_run": False, "pushed": pushed, "left_out": [], "repeats": 0}
     queue.drain()
     assert calls == [1, 2]
     text = done("jobs", "rerun", "--name", "note", "--dry-run", "--url", database.url)
@@ -322,6 +327,21 @@ def test_the_command_refuses_an_empty_selection(queue, finish, rerun, arguments)
     assert queue.pending() == 0
 
 
+def test_on_a_terminal_the_command_asks_and_pushes_what_it_has_counted(queue, finish, rerun, monkeypatch):
+    def answer(question, **options):
+        asked.append(question)
+        finish("late")
+
+    asked = []
+    ids = finish(1, 2)
+    monkeypatch.setattr("sqlqueue.cli.rerun.sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    monkeypatch.setattr("click.confirm", answer)
+    rerun("--name", "note")
+    assert sorted(job.rerun_of for job in queue.search(state="queued")) == ids
+    rerun("--name", "note", "--yes")
+    assert (asked, queue.pending()) == (["Run 2 jobs again? (--yes does not ask)"], 5)
+
+
 @pytest.mark.usefixtures("small_groups")
 def test_an_interrupted_run_says_how_to_go_on(queue, finish, calls, rerun):
     def interrupt(connection):
@@ -329,11 +349,11 @@ def test_an_interrupted_run_says_how_to_go_on(queue, finish, calls, rerun):
 
     ids = finish(*range(5))
     with at_statement(sa.Engine, Trap(interrupt, at=4), "INSERT INTO"):
-        result = rerun("--name", "note")
+        result = rerun("--since", "1h")
     assert result.stdout.startswith("2 jobs pushed again\n")
-    assert f"to go on, add --after-id {ids[1]} --before-id {ids[-1] + 1}\n" in result.stderr
+    advice = re.search(f"to go on, add (--after-id {ids[1]} --since .+ --before .+)", result.stderr)[1]
     queue.drain()
-    assert rerun("--name", "note", "--after-id", ids[1], "--before-id", ids[-1] + 1).exit_code == 0
+    assert rerun("--since", "1h", *advice.split()).exit_code == 0
     queue.drain()
     assert calls == [*range(5)]
     with at_statement(sa.Engine, Trap(interrupt, at=4), "INSERT INTO"), pytest.raises(KeyboardInterrupt, match=f"up to {ids[1]} were"):
