@@ -213,6 +213,14 @@ def test_a_cancellation_pushes_its_reaction(queue, capsys):
     assert capsys.readouterr().out == "recording 7 is no longer being transcribed\n"
 
 
+def test_a_finished_job_runs_again(queue):
+    names = example("results", "def write_invoice")
+    queue.drain()
+    example("results", "finished.rerun", names)
+    queue.drain()
+    assert queue.result(names["report"].pushed[names["pushed"].id]) == queue.result(names["pushed"].id)
+
+
 def test_a_push_during_a_run_is_not_dropped(shop, queue):
     example("unique", "unique_until")
     example("unique", "unique_until")

@@ -327,7 +327,7 @@ def test_a_default_counts_only_beyond_the_positional_arguments_of_a_sender_witho
 
 
 def test_tasks_are_left_out_of_a_rerun_because_their_messages_are_not_kept(queue, shop, celery, monkeypatch):
-    """F6: without its links, or the arguments inside its message, a task would do something else."""
+    """F8: without its links, or the arguments inside its message, a task would do something else."""
     monkeypatch.setattr(dramatiq.broker, "global_broker", broker := SqlQueueBroker(shop))
     celery.task(name="task")(lambda number: None).delay(1)
     dramatiq.actor(lambda number: None, actor_name="actor", broker=broker).send(1)

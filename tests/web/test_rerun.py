@@ -1,5 +1,5 @@
 """
-F6, I8: the dashboard pushes again the finished jobs that it has counted, each once.
+F8, I8: the dashboard pushes again the finished jobs that it has counted, each once.
 """
 
 import pytest

@@ -1,5 +1,5 @@
 """
-F6: kept jobs are pushed again as they were pushed, each once, or are named and left out.
+F8: kept jobs are pushed again as they were pushed, each once, or are named and left out.
 """
 
 from __future__ import annotations
@@ -216,6 +216,18 @@ def test_a_callback_and_an_on_failure_job_still_know_what_they_are_about(queue, 
     queue.finished.rerun(name="react")
     queue.drain()
     assert calls == [(members, None), (None, failed)] * 2
+
+
+def test_a_key_of_once_stays_taken(queue, calls):
+    @queue.job(name="book", keep=60)
+    def book(connection: sa.Connection, key: str):
+        calls.append(queue.once(connection, key))
+
+    id = book.enqueue_now("payment 7").id
+    queue.drain()
+    queue.finished.rerun(id)
+    queue.drain()
+    assert calls == [True, False]
 
 
 def test_a_relayed_message_keeps_its_id(queue):
