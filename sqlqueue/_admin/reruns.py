@@ -88,7 +88,7 @@ class Reruns:
 
     def _write(self, jobs: dict[int, BoundJob], is_new: IsNew | None, connection: sa.Connection) -> dict[int, Written]:
         origins = [origin for origin in jobs if is_new is None or is_new(connection, origin)]
-        return {origin: self._pusher.write_prepared(connection, jobs[origin]) for origin in origins}
+        return {origin: self._pusher.write_prepared(connection, [jobs[origin]]) for origin in origins}
 
     def _read(self, ids: Sequence[int]) -> tuple[dict[int, BoundJob], dict[int, str]]:
         """
