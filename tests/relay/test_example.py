@@ -4,11 +4,12 @@ The two services of `examples/outbox`, with each consumer as a process and a rea
 
 import importlib
 import json
+import re
 import signal
 import socket
 import sys
 import uuid
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 
 import pytest
@@ -25,6 +26,7 @@ from tests.support.workers import PATIENCE, eventually, work_off
 pytestmark = [pytest.mark.integration, pytest.mark.any_database]
 
 EXAMPLES = ROOT / "examples"
+GUIDE = "docs/guides/receiving.md"
 TOPIC, GROUP, POISON = "orders.paid", "warehouse", "warehouse.poison"
 KILLED_AT = """
 import os, runpy, signal, socket, sys
@@ -45,7 +47,10 @@ class OnRedis:
         self.server.command("DEL", TOPIC, POISON)
 
     def is_declared(self):
-        return self.server.command("EXISTS", TOPIC) and self.server.command("XINFO GROUPS", TOPIC)
+        from redis import BusyLoadingError
+
+        with suppress(BusyLoadingError):
+            return self.server.command("EXISTS", TOPIC) and self.server.command("XINFO GROUPS", TOPIC)
 
     def is_acknowledged(self):
         [group] = self.server.command("XINFO GROUPS", TOPIC)
@@ -167,8 +172,10 @@ def services(request, fresh_database, tmp_path, monkeypatch):
 
 
 on_redis = pytest.mark.parametrize("services", ["redis"], indirect=True)
+on_rabbitmq = pytest.mark.parametrize("services", ["rabbitmq"], indirect=True)
 
 
+@on_rabbitmq
 def test_the_commands_of_the_readme_ship_an_order(services, fresh_database):
     def python(*arguments):
         ran = run_python("-m", *arguments, cwd=EXAMPLES, env=environment())
@@ -243,6 +250,19 @@ def test_the_consumer_reconnects_to_the_broker(services):
         assert services.finish() == [1]
 
 
+@pytest.mark.release_only
+def test_the_consumer_outlasts_a_crash_of_the_broker(services):
+    services.start()
+    services.publish(1)
+    eventually(services.accepted)
+    services.broker.server.__exit__()
+    services.broker.server.__enter__()
+    services.await_log("reconnecting")
+    eventually(services.broker.is_declared)
+    services.publish(2)
+    assert services.finish() == [1, 2]
+
+
 def test_a_lost_stream_or_queue_is_declared_again(services):
     services.start()
     services.broker.lose_everything()
@@ -251,7 +271,7 @@ def test_a_lost_stream_or_queue_is_declared_again(services):
     assert services.finish() == [1]
 
 
-@pytest.mark.parametrize("services", ["rabbitmq"], indirect=True)
+@on_rabbitmq
 def test_a_lost_poison_queue_is_declared_again(services):
     services.start()
     with services.broker.server.channel() as channel:
@@ -289,9 +309,50 @@ def test_an_entry_that_was_trimmed_before_its_acknowledgement_is_reported(servic
 
 def test_the_guide_shows_the_code_of_the_example():
     shown = {}
-    for block in blocks("docs/guides/receiving.md", "python"):
+    for block in blocks(GUIDE, "python"):
         name, code = block.removeprefix("# ").split("\n", 1)
         shown[name] = code
     assert {"outbox/inbox.py", "outbox/from_redis.py", "outbox/from_rabbitmq.py"} <= set(shown)
     for name, code in shown.items():
         assert code in (EXAMPLES / name).read_text(), name
+
+
+def rerun(app):
+    """Run the guide's command for this service."""
+    [command] = re.findall(rf"sqlqueue (jobs rerun --app outbox\.{app}:queue [^`\n]*)", (ROOT / GUIDE).read_text())
+    ran = run_python("-m", "sqlqueue", *command.split(), cwd=EXAMPLES, env=environment())
+    assert ran.returncode == 0, ran.stderr
+    return ran.stdout
+
+
+def test_a_replay_fills_the_gap_and_only_a_new_generation_repeats_the_rest(services):
+    def replay():
+        assert rerun("shop").startswith("2 jobs pushed again")
+        work_off(services.shop.queue)
+
+    services.start()
+    services.sell("teapot")
+    assert services.finish() == [1]
+    services.sell("kettle")
+    services.broker.lose_everything()
+    services.start()
+    replay()
+    assert services.finish() == [1, 2]
+    services.broker.lose_everything()  # for the marks that `finish` has left
+    services.start(INBOX_GENERATION="2")
+    replay()
+    replay()
+    assert services.finish() == [1, 2, 1, 2]
+
+
+@on_redis
+def test_the_receiver_reruns_its_own_jobs_after_a_bug_in_the_handler(services, fresh_database):
+    services.start()
+    services.sell("teapot")
+    services.finish()
+    work_off(services.warehouse.queue)
+    with services.warehouse.engine.begin() as connection:
+        connection.exec_driver_sql("UPDATE shipments SET item = 'wrong'")
+    rerun("warehouse")
+    work_off(services.warehouse.queue)
+    assert fresh_database.committed("SELECT order_id, item FROM shipments") == [(1, "teapot")]
