@@ -23,7 +23,7 @@ pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 USER = f"sqlqueue_granted_{os.getpid()}"
 SECTION = (Path(__file__).parents[2] / "docs/operations/migrations.md").read_text().split("## Privileges")[1].split("\n## ")[0]
 ROWS = dict(re.findall(r"^\| (.+) \| (.+ on .+) \|$", SECTION, re.MULTILINE))
-WITHOUT_DATABASE = "begin chunked close configure event fake inline joining off on reconfigure relay route schedule shard subscribe"
+WITHOUT_DATABASE = "chunked close configure event fake inline joining off on reconfigure relay route schedule shard subscribe"
 
 
 @dataclass
