@@ -17,8 +17,11 @@ from sqlqueue._driver.edit import reveal_row
 from sqlqueue._features.steps.children import open_joins
 from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._features.unique.freeing import FreedKeys
+from sqlqueue._features.workflows.batches import lock_batches
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.jobs.registry import Registry
+from sqlqueue._model.runs.context import current_run
+from sqlqueue.errors import OptionError
 
 from .cancelling import cancel_locked, reading_to_cancel
 from .deleting import MAX_ID
@@ -53,6 +56,16 @@ def cancel_in_session(
     return count > 0
 
 
+def _refuse_own_job(id: int, token: str | None) -> None:
+    """
+    The transaction of a handler or a step commits only while its job is queued. So it would roll back and repeat.
+    """
+    if (run := current_run()) is not None and any(held.lease == (id, token) for held in run.members or [run.held]):
+        raise OptionError(
+            f"session: job {id} cannot cancel itself in a transaction: raise Discard or Fail, or leave out the session"
+        )
+
+
 class _Cancellation(Transition):
     """
     A transition whose `finish` is never called. It waits for locks, because it cannot begin again.
@@ -69,12 +82,15 @@ class _Cancellation(Transition):
     def cancel(self, id: int, *, with_parent: bool = False) -> bool:
         connection = self.connection
         tables = self.tables
+        read_joins = partial(self.read, partial(open_joins, tables=tables, job_ids=[id]))
+        # In the order of a fold, which wakes the job. A deadlock would undo the caller's writes.
+        lock_batches(connection, tables, read_joins())
         locking = database_of(connection.dialect).lock_by_key(reading_to_cancel(tables), tables.jobs, wait=True)
         if (row := connection.execute(locking, {"ids": [id]}).first()) is None:
             return False
+        _refuse_own_job(id, row.token)
         if reads_may_lag(connection):
             reveal_row(connection, tables, id)
-        read_joins = partial(self.read, partial(open_joins, tables=tables, job_ids=[id]))
         cancel_locked(self, row, read_joins, with_parent=with_parent)
         return True
 

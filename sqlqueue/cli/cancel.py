@@ -8,13 +8,15 @@ from dataclasses import replace
 from typing import Any
 
 import click
+import sqlalchemy as sa
 
 from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.tree_cancellation import JOBS_PER_TRANSACTION
-from sqlqueue._database import in_groups
+from sqlqueue._database import database_of, in_groups, read_by_keys
 from sqlqueue._features.steps.descendants import queued_descendants
+from sqlqueue._model.deliveries.own_headers import FAILURE_OF
 from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 
@@ -40,11 +42,12 @@ def cancel_jobs(*, state: str | None, children: bool, yes: bool, dry_run: bool, 
     Move queued jobs, even running ones, to the failed table.
 
     Give their ids, or filters and arguments such as order_id=4711. A filter takes only the jobs that match when the
-    command begins. A running handler is notified within two seconds.
+    command begins, and those of on_cancel and on_failure only with --name. A running handler is notified within two
+    seconds.
     """
     ids, wanted = selection_of(state=state, default_state="queued", **selection)
     done = "cancelled with all children" if children else "cancelled"
-    print_report(changed=0, dry_run=dry_run)
+    print_report(changed=0, dry_run=dry_run, unchanged_ids=[], locked_ids=[], skipped_ids=[])
     if ids and not dry_run:
         _cancel_by_id(open_with_jobs(), ids, done, children=children)
         return
@@ -52,6 +55,10 @@ def cancel_jobs(*, state: str | None, children: bool, yes: bool, dry_run: bool, 
     with user_code("imports"):
         parts_of(queue).registry.import_all()
     counted = [id for id in _matching(queue, replace(wanted, among=ids or None)) if id <= last]
+    if ids:
+        print_report(unchanged_ids=sorted(set(ids).difference(counted)))
+    elif wanted.name is None:
+        counted = _without_reactions(queue, counted)
     if dry_run:
         _print_count(len(counted), f"would be {done}")
         return
@@ -63,6 +70,21 @@ def cancel_jobs(*, state: str | None, children: bool, yes: bool, dry_run: bool, 
 def _matching(queue: Queue, wanted: JobFilter) -> list[int]:
     finder = parts_of(queue).admin.reports.search()
     return list(finder.ids(finder.tables.jobs, wanted))
+
+
+def _without_reactions(queue: Queue, ids: Sequence[int]) -> list[int]:
+    """
+    Leave the jobs of `on_cancel` and `on_failure`. With their origin's arguments, they would match a second call.
+    """
+    database = parts_of(queue).database
+    jobs = database.tables.jobs.c
+    query = sa.select(jobs.id).where(database_of(database.engine.dialect).among(jobs.id))
+    query = query.where(jobs.headers.contains(FAILURE_OF.name))
+    reactions = {row.id for row in database.read(lambda connection: read_by_keys(connection, query, ids))}
+    if reactions:
+        left = f"{plural(len(reactions), 'job')} of on_cancel or on_failure left"
+        print_report(f"{left}: to cancel such jobs, give their --name", skipped_ids=sorted(reactions))
+    return [id for id in ids if id not in reactions]
 
 
 def _cancel_by_id(queue: Queue, ids: Sequence[int], done: str, *, children: bool) -> None:

@@ -79,7 +79,10 @@ def _ids_and_arguments(context: click.Context, parameter: click.Parameter, words
     Any other word is refused. As a search, a mistyped id could change other jobs.
     """
     context.meta[ARGUMENTS] = [word for word in words if "=" in word]
-    return [id for word in words if "=" not in word for id in JOB_IDS.convert(word, parameter, context)]
+    others = [word for word in words if "=" not in word]
+    if names := [word for word in others if word[:1].isalpha()]:
+        raise WrongUsage(f"{names[0]!r:.50} is no id: select jobs with --name, --search or NAME=VALUE")
+    return [id for word in others for id in JOB_IDS.convert(word, parameter, context)]
 
 
 def selection_of(

@@ -51,7 +51,8 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
             request = error
         if any(options.get(name) for name in ID_OPTIONS):
             raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(request.shards)}")
-        as_json = REPORT in click.get_current_context().meta
+        if as_json := REPORT in click.get_current_context().meta:
+            click.get_current_context().meta[REPORT].json = None  # each shard reports it again
         results: dict[str, Collected] = {}
         errors: dict[str, Failure] = {}
         try:

@@ -15,6 +15,7 @@ from tests.support.rows import holding, lock_of
 from tests.support.steps import start
 
 pytestmark = pytest.mark.any_database
+NOTHING = {"changed": 0, "dry_run": False, "unchanged_ids": [], "locked_ids": [], "skipped_ids": []}
 
 
 @pytest.fixture
@@ -56,7 +57,7 @@ def cancelled(queue, ids):
     ],
 )
 def test_a_filter_cancels_what_a_dry_run_has_counted(queue, ids, url, words, expected):
-    assert json.loads(done("jobs", "cancel", *words, "--dry-run", "--json", *url)) == {"changed": len(expected), "dry_run": True}
+    assert json.loads(done("jobs", "cancel", *words, "--dry-run", "--json", *url)) == NOTHING | {"changed": len(expected), "dry_run": True}
     assert cancelled(queue, ids) == set()
     assert done("jobs", "cancel", *words, *url).startswith(f"{len(expected)} job")
     assert cancelled(queue, ids) == expected
@@ -100,6 +101,21 @@ def test_it_changes_only_what_it_has_counted_and_still_matches(queue, ids, url, 
     assert cancelled(queue, ids | {retried: "earlier"}) == {"delayed", "earlier"}
 
 
+@pytest.mark.every_database
+def test_a_second_call_leaves_the_reaction_to_the_first(queue, url):
+    convert = queue.job(name="convert", on_cancel=queue.job(name="mark")(lambda document: None))(lambda document: None)
+    queue.cancel(convert.enqueue_now(7).id)
+    assert "1 job of on_cancel or on_failure left" in done("jobs", "cancel", "document=7", *url)
+    assert [job.name for job in queue.find()] == ["mark"]
+    assert done("jobs", "cancel", "document=7", "--name", "mark", *url) == "1 job cancelled\n"
+
+
+def test_a_dry_run_names_missing_ids_and_a_word_gets_advice(queue, ids, url):
+    report = json.loads(done("jobs", "cancel", str(min(ids)), "999999", "--dry-run", "--json", *url))
+    assert (report["changed"], report["unchanged_ids"]) == (1, [999999])
+    assert "'mail' is no id: select jobs with --name" in run("jobs", "cancel", "mail", *url).stderr
+
+
 def test_a_terminal_is_asked_first(queue, ids, url, monkeypatch):
     monkeypatch.setattr(_NamedTextIOWrapper, "isatty", lambda self: True)
     assert run("jobs", "cancel", "--name", "mail", *url, input="n\n").exit_code == 1
@@ -113,7 +129,7 @@ def test_a_locked_job_is_named_and_the_others_are_cancelled(queue, engine, ids, 
     jobs = tables_of(queue).jobs
     with holding(engine, lock_of(jobs, jobs.c.id == min(ids))):
         result = run("jobs", "cancel", "--name", "mail", "--json", *url)
-    assert (result.exit_code, json.loads(result.stdout)) == (1, {"changed": 2, "dry_run": False, "locked_ids": [min(ids)]})
+    assert (result.exit_code, json.loads(result.stdout)) == (1, NOTHING | {"changed": 2, "locked_ids": [min(ids)]})
 
 
 def test_a_child_whose_id_is_in_a_later_group_is_not_missing(queue, url):

@@ -178,6 +178,44 @@ def test_it_waits_for_the_lock_of_a_duplicate_push(queue, engine, observer, conv
     assert key_names(observer, queue) == []
 
 
+@pytest.mark.databases(*SERVERS)
+def test_it_does_not_deadlock_with_the_fold_that_wakes_the_job(queue, engine, observer, convert):
+    id = start(queue, lambda context: context.join("all", [convert.bind(1)]))
+    queue.drain(queues="default")
+    tables, statements = tables_of(queue), []
+
+    def cancel():
+        with Session(engine) as session, session.begin():
+            return queue.cancel(id, session=session)
+
+    with ThreadPoolExecutor() as pool, engine.begin() as fold:
+        fold.execute(sa.select(tables.batches.c.id).with_for_update())
+        with before_each(engine, "sqlqueue_batches", statements.append):
+            cancelled = pool.submit(cancel)
+            eventually(lambda: statements)
+            try:
+                fold.execute(sa.select(tables.jobs.c.id).where(tables.jobs.c.id == id).with_for_update(nowait=True))
+            finally:
+                fold.rollback()
+            assert cancelled.result(PATIENCE)
+
+
+@pytest.mark.parametrize("where", ["handler", "step"])
+def test_a_job_cannot_cancel_itself_in_its_transaction(queue, where):
+    def stop(session: Session, id: int) -> bool:
+        return queue.cancel(id, session=session)
+
+    def handler(context: JobContext, session: Session):
+        stop(session, context.id)
+
+    def step(context: JobContext):
+        context.step("stop", stop, context.id)
+
+    id = queue.job(name="stop", max_attempts=1)(handler if where == "handler" else step).enqueue_now().id
+    assert queue.drain(limit=3).counts == {"failed": 1}
+    assert "cannot cancel itself in a transaction: raise Discard or Fail" in queue.failed.get(id).error_message
+
+
 @pytest.mark.databases("sqlite")
 def test_a_fake_removes_its_record(queue, convert):
     with queue.fake() as fake:

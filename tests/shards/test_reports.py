@@ -65,6 +65,7 @@ def test_changes_on_all_shards_are_one_json_value(queue):
     Clock(queue).advance(1)
     report = ask("failed retry --all --dry-run")
     assert (report["changed"], report["dry_run"], report["shards"]["us"]["changed"], report["failed_shards"]) == (2, True, 1, {})
+    assert ask("jobs cancel --name unknown")["shards"].keys() == {"eu", "us"}
     assert ask("pause mail")["paused"] == ["mail"]
     assert ask("migrate")["version"] == migrations.VERSION
     assert [pushed["shard"] for pushed in ask("schedules run yearly")["pushed"]] == ["eu"]

@@ -27,6 +27,8 @@ class FollowUps(Machine):
         if not (waiting := self.model.follow_ups):
             return
         with self.step(f"run the on_failure jobs of {waiting}"):
+            for job in self.system.queue.find(queue=FOLLOW_UPS, limit=len(waiting)):
+                self.system.queue.run_now(job.id)  # that of a running job is due two seconds after its cancellation
             # With the limit, the drain ends before it would repair anything.
             assert self.system.queue.drain(queues=[FOLLOW_UPS], limit=len(waiting)).counts == {"done": len(waiting)}
             while self.system.application.followed_up:
