@@ -200,8 +200,9 @@ def _has_committed(job: Job) -> bool:
     return job.state == "done" and job.leases[-1].runs[-1].ending == "done"
 
 
-def is_revocation(key: str) -> bool:
-    return key.startswith("revoked:")
+def has_retention(key: str) -> bool:
+    """A revocation stays for a month, and so does the cancel note of a job whose name no worker knows."""
+    return key.startswith(("revoked:", "cancelled:"))
 
 
 def _is_abandoned(world: World, lease: Lease) -> bool:
@@ -222,5 +223,5 @@ def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
         return row["name"] == "tick"
     if table == "batches":
         return row["finished_at"] is not None
-    is_revoked = table == "keys" and is_revocation(row["key"])
-    return is_revoked or table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")
+    is_kept = table == "keys" and has_retention(row["key"])
+    return is_kept or table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")

@@ -255,7 +255,7 @@ class World:
         is_over = all(job.handler == "tick" for job in history.queued.values()) and all(thread.dead for thread in self._threads)
         is_over = is_over and all(worker.is_healthy(now) for worker in self.workers if worker.is_alive) and not history.running
         is_over = is_over and not any(self.tables.all_of(table) for table in ("batch_changes", "turns", "jobs"))
-        return is_over and all(audits.is_revocation(row.key) for row in self.tables.all_of("keys"))
+        return is_over and all(audits.has_retention(row.key) for row in self.tables.all_of("keys"))
 
     def _keep_running(self, place: int) -> None:
         """The first worker serves all queues."""
