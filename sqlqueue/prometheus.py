@@ -5,7 +5,7 @@ It needs the extra `prometheus`. `sqlqueue work --metrics-port 9000` serves them
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -16,10 +16,8 @@ from typing import Any
 from prometheus_client import CollectorRegistry, Counter, Histogram, make_asgi_app, make_wsgi_app
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
-from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
-from ._admin.failed.failed_queries import count_failed
 from ._admin.jobs.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.report_cache import Cache
 from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
@@ -194,7 +192,8 @@ class _Queues:
         oldest = GaugeMetricFamily(
             "sqlqueue_oldest_due_seconds", "For how long the oldest job of a queue has been due.", labels=["queue"]
         )
-        failed = GaugeMetricFamily("sqlqueue_failed_jobs", "Jobs in the failed table.")
+        failed = GaugeMetricFamily("sqlqueue_failed_jobs", "Jobs in the failed table that were not cancelled.")
+        cancelled = GaugeMetricFamily("sqlqueue_cancelled_jobs", "Jobs in the failed table that were cancelled.")
         workers = GaugeMetricFamily(
             "sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"]
         )
@@ -205,7 +204,8 @@ class _Queues:
             "sqlqueue_relay_lag_seconds", "For how long the oldest unconfirmed message has been due.", labels=["name"]
         )
         exact = GaugeMetricFamily(
-            "sqlqueue_counts_exact", "0 if counting took too long, so that the numbers of jobs are lower bounds."
+            "sqlqueue_counts_exact",
+            "0 if counting took too long, so that the numbers of jobs are lower bounds or missing.",
         )
         keyless = GaugeMetricFamily(
             "sqlqueue_missing_key_jobs", "Jobs that wait because a worker has lacked their encryption key."
@@ -223,16 +223,20 @@ class _Queues:
                 lag.add_metric([name], _age(since, moment))
             has_waiting = any(row.delayed or row.pending for row in stats.values())
             keyless.add_metric([], self._database.query(count_waiting_for_keys, COUNT_LIMIT) if has_waiting else 0)
-            failures = self._count_failed()
-            failed.add_metric([], COUNT_LIMIT if failures is None else failures)
-            exact.add_metric([], are_stats_exact and failures is not None)
+            ended, _ = self._cache.get(
+                "failed", partial(parts_of(self._queue).admin.failed_counts.count, COUNT_TIME_LIMIT)
+            )
+            if ended is not None:  # the step from a lower bound to the true number would look like new failures
+                for gauge, wanted in ((failed, "failed"), (cancelled, "cancelled")):
+                    gauge.add_metric([], sum(count for (_, state), count in ended.items() if state == wanted))
+            exact.add_metric([], are_stats_exact and ended is not None)
             found = self._queue.workers()
             alive = sum(worker.alive for worker in found)
             workers.add_metric(["alive"], alive)
             workers.add_metric(["dead"], len(found) - alive)
         except SQLAlchemyError, SqlQueueError:
             is_up = 0
-        yield from (jobs, blocked, oldest, lag, keyless, failed, exact, workers)
+        yield from (jobs, blocked, oldest, lag, keyless, failed, cancelled, exact, workers)
         yield _up(is_up)
 
     def _count_queued(self) -> tuple[dict[str, QueueStats], bool]:
@@ -243,24 +247,13 @@ class _Queues:
         large = frozenset(name for name, row in stats.items() if row.total >= COUNT_LIMIT)
         if not large:
             return stats, True
-        counted = self._count_all(large, partial(queue_stats, tables=self._database.tables))
+        count = partial(queue_stats, tables=self._database.tables)
+        counted, _ = self._cache.get(large, lambda: reporting(self._database.read, COUNT_TIME_LIMIT)(count))
         # A cached due time would go on ageing after its job has run.
         for row in counted or ():
             if row.queue in large:
                 stats[row.queue] = replace(row, oldest_due=stats[row.queue].oldest_due)
         return stats, counted is not None
-
-    def _count_failed(self) -> int | None:
-        count = self._queue.failed.count(limit=COUNT_LIMIT)
-        if count < COUNT_LIMIT:
-            return count
-        return self._count_all("failed", partial(count_failed, tables=self._database.tables, where=[], limit=None))
-
-    def _count_all[T](self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
-        """
-        Run a full count through the cache. Returns None if it takes too long.
-        """
-        return self._cache.get(key, lambda: reporting(self._database.read, COUNT_TIME_LIMIT)(count))[0]
 
     def _oldest_messages(self) -> Iterator[tuple[str, datetime | None]]:
         """

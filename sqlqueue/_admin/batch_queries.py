@@ -29,7 +29,7 @@ class BatchInfo:
     pending: int
     """How many of them have not ended."""
     failed: int
-    """How many have failed permanently. Retried ones count as pending."""
+    """How many have failed permanently or were cancelled. Retried ones count as pending."""
     skipped: int
     """How many have not run, because the batch was cancelled or stopped, or their queue was cleared."""
     failed_ids: tuple[int, ...]

@@ -11,6 +11,7 @@ from sqlqueue._admin.controls import Controls
 from sqlqueue._admin.failed.changed_retries import ChangedRetries
 from sqlqueue._admin.failed.failed_jobs import FailedJobs
 from sqlqueue._admin.finished_jobs import FinishedJobs
+from sqlqueue._admin.jobs.failed_counts import FailedCounts
 from sqlqueue._admin.output.following import Followers
 from sqlqueue._admin.reports import Reports
 from sqlqueue._admin.reruns import Reruns
@@ -44,6 +45,7 @@ class AdminParts:
         self.controls: Controls = Controls(database, registry, self.deliveries.follow_up)
         self.changed_retries: ChangedRetries = ChangedRetries(database, registry, pusher.max_payload)
         self.failed: FailedJobs = FailedJobs(database, self.changed_retries)
+        self.failed_counts: FailedCounts = FailedCounts(database)
         self.reruns: Reruns = Reruns(database, pusher)
         self.finished: FinishedJobs = FinishedJobs(self.reports, self.reruns)
         self.results: Results = Results(database, registry)

@@ -303,6 +303,7 @@ class HandBack:
         failed = self._tables.failed
         chosen = failed.c.queue.in_(queues) if queues else sa.true()
         query = sa.select(failed.c.queue, sa.func.count()).where(chosen, self._is_task(failed, chosen))
+        query = query.where(failed.c.reason != Reason.CANCELLED.value)
         for queue, count in self._rows(query.group_by(failed.c.queue).order_by(failed.c.queue)):
             self._report.add_note(
                 f"The failed tasks of {self._label(queue)} ({count:,}) stay in the database. "

@@ -3,13 +3,18 @@
 """
 
 import time
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import asdict
 
 import click
 
 from sqlqueue._admin.batch_queries import MAX_FAILED_IDS, BatchInfo
+from sqlqueue._admin.failed.failed_queries import cancelled_among
+from sqlqueue._admin.jobs.failed_counts import count_cancelled_members
+from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._model.text.wording import plural
-from sqlqueue._queue import Queue
+from sqlqueue._queue import Queue, parts_of
 
 from .app import Failure, open_queue, takes_database
 from .job_options import JOB_ID, reports_json, takes_json, takes_limit
@@ -38,20 +43,22 @@ def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     """
     List batches, the newest first.
     """
-    found = open_queue().batches.list(unfinished=unfinished, limit=limit + 1)
+    queue = open_queue()
+    found = queue.batches.list(unfinished=unfinished, limit=limit + 1)
     is_cut = len(found) > limit
     found = found[:limit]
+    cancelled = _count_cancelled(queue, found)
     if as_json:
-        print_json(list(map(_as_json, found)))
+        print_json([_as_json(info, cancelled[info.id]) for info in found])
         say_if_cut(is_cut)
         return
     add_to_total("listed", len(found))
-    rows = [
-        (info.id, info.name or "-", _state(info), f"{info.progress} %", info.total, info.failed, info.skipped)
-        for info in found
-    ]
-    head = ("id", "name", "state", "ended", "members", "failed", "skipped")
-    print_table(head, rows, "no batches", numbers=(0, 3, 4, 5, 6))
+    rows = []
+    for info in found:
+        counts = (info.total, info.failed - cancelled[info.id], cancelled[info.id], info.skipped)
+        rows.append((info.id, info.name or "-", _state(info, cancelled[info.id]), f"{info.progress} %", *counts))
+    head = ("id", "name", "state", "ended", "members", "failed", "cancelled", "skipped")
+    print_table(head, rows, "no batches", numbers=(0, 3, 4, 5, 6, 7))
     say_if_cut(is_cut)
 
 
@@ -74,17 +81,18 @@ def show(id: int, watch: bool, as_json: bool) -> None:
                 time.sleep(WATCH_PAUSE)
                 batch = _find(queue, id)
             bar.update(batch.total - batch.pending - bar.pos)
+    cancelled = _count_cancelled(queue, [batch])[id]
     if as_json:
-        print_json(_as_json(batch))
+        print_json(_as_json(batch, cancelled))
         return
-    _say_if_ids_are_cut(batch, len(batch.failed_ids) > MAX_SHOWN_IDS)
     print_fields(
         {
             "id": batch.id,
             "name": batch.name or None,
-            "state": _state(batch),
+            "state": _state(batch, cancelled),
             "progress": f"{batch.total - batch.pending} of {plural(batch.total, 'member')} ended ({batch.progress} %)",
-            "failed": _describe_failures(batch),
+            "failed": _describe_failures(queue, batch, batch.failed - cancelled),
+            "cancelled": cancelled,
             "skipped": batch.skipped,
             "pushed at": format_time(batch.created_at),
             "finished at": format_time(batch.finished_at),
@@ -106,7 +114,8 @@ def cancel(id: int) -> None:
     queue = open_queue()
     if not queue.batches.cancel(id):
         print_report(cancelled=False)
-        raise Failure(f"batch {id} is already {_state(_find(queue, id))}")
+        batch = _find(queue, id)
+        raise Failure(f"batch {id} is already {_state(batch, _count_cancelled(queue, [batch])[id])}")
     print_report(f"batch {id} is cancelled: members that have not started are skipped", cancelled=True)
 
 
@@ -117,28 +126,36 @@ def _find(queue: Queue, id: int) -> BatchInfo:
     return batch
 
 
+def _count_cancelled(queue: Queue, found: Sequence[BatchInfo]) -> Counter[int]:
+    database = parts_of(queue).database
+    return reporting(database.read)(lambda connection: count_cancelled_members(connection, database.tables, found))
+
+
 def _say_if_ids_are_cut(batch: BatchInfo, is_cut: bool) -> None:
     say_if_cut(is_cut, f"sqlqueue jobs list --batch {batch.id} --state failed")
 
 
-def _as_json(batch: BatchInfo) -> dict[str, object]:
+def _as_json(batch: BatchInfo, cancelled: int) -> dict[str, object]:
     _say_if_ids_are_cut(batch, batch.failed > len(batch.failed_ids) == MAX_FAILED_IDS)
-    return asdict(batch) | {"progress": batch.progress}
+    return asdict(batch) | {"progress": batch.progress, "cancelled_members": cancelled}
 
 
-def _describe_failures(batch: BatchInfo) -> str:
-    if not batch.failed_ids:
-        return str(batch.failed)
-    ids = ", ".join(map(str, batch.failed_ids[:MAX_SHOWN_IDS]))
-    more = ", …" if len(batch.failed_ids) > MAX_SHOWN_IDS else ""
-    return f"{batch.failed}: {ids}{more} (sqlqueue failed show {batch.failed_ids[0]})"
+def _describe_failures(queue: Queue, batch: BatchInfo, count: int) -> str:
+    cancelled = parts_of(queue).database.query(cancelled_among, batch.failed_ids)
+    ids = [id for id in batch.failed_ids if id not in cancelled]
+    is_cut = len(ids) > MAX_SHOWN_IDS or (len(batch.failed_ids) == MAX_FAILED_IDS and count > len(ids))
+    _say_if_ids_are_cut(batch, is_cut)
+    if not ids:
+        return str(count)
+    shown = ", ".join(map(str, ids[:MAX_SHOWN_IDS]))
+    return f"{count}: {shown}{', …' if is_cut else ''} (sqlqueue failed show {ids[0]})"
 
 
-def _state(batch: BatchInfo) -> str:
+def _state(batch: BatchInfo, cancelled: int) -> str:
     if batch.succeeded:
         return "succeeded"
     if batch.cancelled:
         return "cancelled"
     if batch.pending:
         return "running"
-    return "finished with failures" if batch.failed else "finished"
+    return "finished with failures" if batch.failed > cancelled else "finished"

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import click
 
+from sqlqueue._admin.jobs.display import shown_state
 from sqlqueue._admin.jobs.output_display import HIDDEN_ITEM, TEXT, describe_item, hidden
 from sqlqueue._admin.jobs.records import JobRecord
 from sqlqueue._admin.jobs.states import QUEUED
@@ -50,6 +51,8 @@ def follow_job(id: int, after: int, as_json: bool) -> None:
         transcript.end_line()
     if job is None:
         click.echo(f"job {id} has ended, and is not among the failed jobs", err=True)
+    elif shown_state(job) == "cancelled":
+        raise Failure(f"job {id} was cancelled")
     elif job.state == "failed":
         error = f": {with_public_names(job.last_error)}" if job.last_error else ""
         raise Failure(f"job {id} has failed ({job.reason}){error}")

@@ -166,7 +166,8 @@ def start_json(context: click.Context, option: click.Parameter, is_set: bool) ->
     The click callback of `--json`. What `print_report` collects is printed when the command ends, also by an error.
     """
     if reserve_stdout(context, option, is_set):
-        report = context.meta[REPORT] = Collected()
+        report = Collected()
+        context.meta[REPORT] = report
         context.call_on_close(lambda: None if report.json is None else print_json(report.json))
     return is_set
 

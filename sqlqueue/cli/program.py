@@ -44,7 +44,7 @@ COMMANDS = {
     "schedules": ("schedules", "List, pause, resume, run and forget schedules."),
     "signal": ("signals", "Send a signal to the job that waits for a key."),
     "signals": ("signals", "List the signals and posted values that no job has taken, the oldest first."),
-    "status": ("status", "Count the jobs of each queue, and the failed jobs."),
+    "status": ("status", "Count the jobs of each queue, and the failed and cancelled jobs."),
     "take-over": ("moving", "Move the waiting tasks of Celery or Dramatiq from a broker to the database."),
     "web": ("web", "Serve the dashboard."),
     "work": ("work", "Run jobs until stopped."),

@@ -89,7 +89,8 @@ def _run_on_each(
     shards = request.shards
     meta = click.get_current_context().meta
     for name, answer in ask_shards(shards, lambda name: _ask(shards[name], request.ask_first)).items():
-        result = results[name] = Collected()
+        result = Collected()
+        results[name] = result
         meta[CURRENT_SHARD] = shards[name]
         meta[FIRST_ANSWER] = answer
         meta[COLLECTED] = result

@@ -3,18 +3,20 @@
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 
 import click
 
 from sqlqueue._admin.jobs.display import format_age, format_duration
+from sqlqueue._admin.jobs.failed_counts import count_apart
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state
 from sqlqueue._admin.jobs.states import QUEUED
 from sqlqueue._admin.report_cache import MAX_CACHE_SECONDS
 from sqlqueue._admin.workers.worker_rows import WorkerInfo
 from sqlqueue._consumer.consumer import host_name
+from sqlqueue._database.connections.reporting import reporting
 from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 from sqlqueue._worker.upkeep.heartbeat import MAX_LISTED
@@ -47,7 +49,7 @@ ALL_BATCHES = "sqlqueue batches list --unfinished"
 @takes_database
 def status(watch: bool, as_json: bool) -> None:
     """
-    Count the jobs of each queue, and the failed jobs.
+    Count the jobs of each queue, and the failed and cancelled jobs.
     """
     queue = open_queue(shards="one" if watch else "all")
     if as_json:
@@ -59,7 +61,7 @@ def status(watch: bool, as_json: bool) -> None:
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
         report = {
             "queues": queues,
-            "failed": queue.failed.count(),
+            **_count_failed(queue),
             "unfinished_batches": unfinished[:MAX_SHOWN_BATCHES],
             "counted_to": None,
             "total": sum(row.total for row in stats),
@@ -81,19 +83,23 @@ def _status(queue: Queue) -> tuple[list[str], bool]:
     The lines of the status, and whether they leave out batches.
     """
     stats = queue.stats()
-    failures = queue.failed.count()
+    ended = _count_failed(queue)
     counts = [(*by_state(row).values(), row.total) for row in stats]
     ages = ["-" if age is None else format_age(age) for age in _ages(queue, stats)]
     rows = [(row.queue, *numbers, age) for row, numbers, age in zip(stats, counts, ages, strict=True)]
     if len(rows) > 1:
         rows.append(("(total)", *map(sum, zip(*counts, strict=True)), ""))
     lines = [*table(("queue", *QUEUED, "total", "oldest due"), rows, numbers=range(1, 8))] if rows else ["no jobs"]
-    lines.append(f"{failures} failed{': sqlqueue failed list' if failures else ''}")
+    listing = ": sqlqueue failed list" + (" --skip-cancelled" if ended["cancelled"] else "")
+    lines.append(f"{ended['failed']} failed{listing if ended['failed'] else ''}")
+    if ended["cancelled"]:
+        lines.append(f"{ended['cancelled']} cancelled: sqlqueue jobs list --state cancelled")
     lines += [f"{name} is paused: sqlqueue resume {name}" for name in queue.paused()]
     live = [worker for worker in queue.workers() if worker.alive]
     for state in QUEUED:
         add_to_total(state, sum(by_state(row)[state] for row in stats))
-    add_to_total("failed", failures)
+    for state, count in ended.items():
+        add_to_total(state, count)
     add_to_total("workers", len(live))
     running = sum(len(worker.running) for worker in live)
     at_least = "at least " if any(len(worker.running) >= MAX_LISTED for worker in live) else ""
@@ -104,6 +110,11 @@ def _status(queue: Queue) -> tuple[list[str], bool]:
         title = f"batch {batch.id} {printable(batch.name)}".rstrip()
         lines.append(f"{title}: {batch.progress} % of {plural(batch.total, 'member')}")
     return lines, len(batches) > MAX_SHOWN_BATCHES
+
+
+def _count_failed(queue: Queue) -> Mapping[str, int]:
+    database = parts_of(queue).database
+    return reporting(database.read)(lambda connection: count_apart(connection, database.tables))
 
 
 def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:

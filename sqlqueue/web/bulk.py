@@ -72,7 +72,7 @@ class Action(NamedTuple):
 
 RETRY = Action("Retry", "retried", "They start again with their first attempt.", "failed")
 FORGET = Action("Delete", "deleted", "This cannot be undone.", "failed")
-CANCEL = Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", "queued")
+CANCEL = Action("Cancel", "cancelled", "You can retry them later, under Cancelled.", "queued")
 RUN = Action("Run", "made due", "They become due at once.", "queued")
 RERUN = Action("Rerun", "pushed again", "They run again as new jobs, so their effects repeat.", "finished")
 ACTIONS = {"retry": RETRY, "forget": FORGET, "cancel": CANCEL, "run": RUN, "rerun": RERUN}
@@ -113,9 +113,9 @@ def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
     ids = ticked or _matching(view, action, form)
     page = {"has_more": len(ids) > MAX_SELECTED, "ticked": ticked, "cancelled": 0}
     ids = ids[:MAX_SELECTED]
-    if action is RETRY and given.get("reason", "").lower() != Reason.CANCELLED:
-        page["cancelled"] = len(_left_by_retry(view, ids, skips_cancelled=True)[0])
-        form |= {} if ticked else {"skip_cancelled": "yes"}  # a filter takes cancelled jobs only if it asks for them
+    if action is RETRY and ticked:  # a filter takes cancelled jobs only if it asks for them
+        cancelled = _left_by_retry(view, ids, skips_cancelled=True)[0]
+        page["cancelled"] = 0 if cancelled == set(ids) else len(cancelled)
     if action is RERUN:
         form["nonce"] = secrets.token_urlsafe(12)
         if not ticked:

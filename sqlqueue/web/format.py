@@ -20,6 +20,7 @@ from sqlqueue._admin.jobs.display import (
     format_share,
     format_value,
     run_seconds,
+    shown_state,
     timestamp_of,
     waits_for_ever,
 )
@@ -63,6 +64,7 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "age": format_age,
     "relative": format_relative,
     "run_seconds": run_seconds,
+    "shown_state": shown_state,
     "run_time": format_run_time,
     "moment": _moment,
     "in_zone": format_in_zone,

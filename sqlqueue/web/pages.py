@@ -2,22 +2,22 @@
 The overview, the smaller pages, and the routes of all pages.
 """
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-import sqlalchemy as sa
-
-from sqlqueue._admin.batch_queries import list_batches
+from sqlqueue._admin.batch_queries import BatchInfo, list_batches
 from sqlqueue._admin.failed.failed_queries import count_failed, group_failed
+from sqlqueue._admin.jobs.failed_counts import count_cancelled_members
 from sqlqueue._admin.jobs.fair_keys import largest_backlogs
 from sqlqueue._admin.jobs.job_filter import MAX_ID
 from sqlqueue._admin.jobs.job_queries import QueueStats, by_state, limited_stats, queue_stats
+from sqlqueue._admin.jobs.states import FAILED_FILTERS, is_cancelled
 from sqlqueue._admin.jobs.step_queries import untaken_signals
 from sqlqueue._admin.workers.worker_rows import WorkerInfo
 from sqlqueue._database import database_of
-from sqlqueue._database.schema import Tables
 from sqlqueue._features.finished.statistics import done_by_queue, period_of, read_history, read_job_stats
 from sqlqueue._features.steps.children import is_of_join, parent_of
 
@@ -43,7 +43,8 @@ def _overview(view: View) -> Rendering:
     workers = queue.workers()
     alive = [worker for worker in workers if worker.alive]
     queues = queue_rows(view, moment, alive)  # must come first: it reads `cache_age` as the age of its own counts
-    recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
+    failed = view.parts.database.tables.failed
+    recently = [failed.c.failed_at >= moment - timedelta(hours=1), ~is_cancelled(failed)]
     counting = partial(count_failed, where=recently, limit=None)
     grouping = partial(group_failed, where=recently, limit=TOP_N)
     history = partial(read_history, since=moment - span.length)
@@ -80,17 +81,18 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     counted_ago = view.cache_age
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
     done = database.query(done_by_queue, since)
-    failed = view.read_cached("the failed jobs of each queue", _failed_by_queue)
+    counting = partial(view.parts.admin.failed_counts.count, view.time_limit)
+    failed = view.attempt("the failed jobs of each queue", counting, cached=True)
     stats = {str(row.queue): row for row in found}
     paused = set(view.queue.paused())
     rows = []
-    for name in sorted({*stats, *paused, *done, *(failed or ())}):
+    for name in sorted({*stats, *paused, *done, *(name for name, _ in failed or ())}):
         row = stats.get(name) or QueueStats(name, pending=0, delayed=0, reserved=0, total=0, oldest_due=None)
         rows.append(
             {
                 "name": name,
                 **by_state(row),
-                "failed": None if failed is None else failed.get(name, 0),
+                **{state: None if failed is None else failed[name, state] for state in FAILED_FILTERS},
                 "age": row.oldest_due and (moment - row.oldest_due).total_seconds() - counted_ago,
                 "rate": done.get(name, 0) / ((moment - since) / timedelta(minutes=1)),
                 "paused": name in paused,
@@ -107,11 +109,6 @@ def _why_unserved(queue: str, workers: list[WorkerInfo]) -> str | None:
     if all(worker.stopping for worker in serving):
         return "only stopping workers"
     return "no healthy worker" if all(worker.stopping or worker.trouble for worker in serving) else None
-
-
-def _failed_by_queue(connection: sa.Connection, tables: Tables) -> dict[str, int]:
-    queue = tables.failed.c.queue
-    return {str(name): count for name, count in connection.execute(sa.select(queue, sa.func.count()).group_by(queue))}
 
 
 def _range(view: View) -> Range:
@@ -138,7 +135,7 @@ def _performance(view: View) -> Rendering:
 def _batches(view: View) -> Rendering:
     listed = _list_batches(view, view.integer("inside"), view.integer("before_id"))
     view.require_rows(listed["batches"])
-    return "batches.html", {"title": "Batches", "live": True, **listed}
+    return "batches.html", {"title": "Batches", "live": True, **listed, **_count_cancelled(view, listed["batches"])}
 
 
 def _list_batches(view: View, inside: int | None, before_id: int | None) -> dict[str, Any]:
@@ -152,6 +149,14 @@ def _list_batches(view: View, inside: int | None, before_id: int | None) -> dict
     return {"batches": found[:PAGE_SIZE], "older_batches": older}
 
 
+def _count_cancelled(view: View, batches: Sequence[BatchInfo]) -> dict[str, Counter[int]]:
+    ids = [batch.id for batch in batches if batch.failed]
+    if not ids:
+        return {"cancelled_members": Counter()}
+    what = f"the cancelled members of batch {ids[0]}" + (f" and {len(ids) - 1} more" if ids[1:] else "")
+    return {"cancelled_members": view.read_cached(what, partial(count_cancelled_members, batches=batches)) or Counter()}
+
+
 def _batch(view: View) -> Rendering:
     id = view.path["id"]
     if (batch := view.queue.batches.get(id)) is None:
@@ -159,7 +164,7 @@ def _batch(view: View) -> Rendering:
     members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, before_id=None)
     parent = view.read(partial(parent_of, batch=id)) if is_of_join(batch.name) else None
     values = {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, "parent": parent}
-    return "batch.html", values | members
+    return "batch.html", values | members | _count_cancelled(view, [batch, *members["batches"]])
 
 
 def _workers(view: View) -> Rendering:

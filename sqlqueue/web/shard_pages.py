@@ -5,7 +5,7 @@ The pages that cover all shards. A shard that is slow or unreachable is named, a
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from sqlqueue._admin.jobs.states import QUEUED
+from sqlqueue._admin.jobs.states import FAILED_FILTERS, QUEUED
 from sqlqueue._admin.shards import COUNT_TIME_LIMIT, ask_shards
 
 from .job_pages import list_jobs
@@ -33,7 +33,7 @@ def _overview(view: View) -> Rendering:
 
 
 def _total(rows: list[dict[str, Any]]) -> dict[str, Any]:
-    counts = {column: sum(row[column] or 0 for row in rows) for column in (*QUEUED, "failed")}
+    counts = {column: sum(row[column] or 0 for row in rows) for column in (*QUEUED, *FAILED_FILTERS)}
     return counts | {"age": max((row["age"] for row in rows if row["age"] is not None), default=None)}
 
 

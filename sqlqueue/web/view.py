@@ -3,6 +3,7 @@ What a page is given: the request's parameters, and queries with a time limit an
 """
 
 from collections.abc import Callable, Collection, Mapping, Sized
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -147,7 +148,8 @@ class View:
         if "key" in given:
             key = check_search_text(given["key"], "key")
             values["key"] = key if "name" in given else Key(key)
-        return JobFilter(**values | fixed)
+        wanted = JobFilter(**values | fixed)
+        return replace(wanted, skip_cancelled=wanted.state == "failed" and wanted.reason is None)  # they have a tab
 
 
 def typed_text(text: str) -> str:

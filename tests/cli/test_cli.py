@@ -495,7 +495,7 @@ def test_forget_deletes_and_asks_before_it_deletes_all(directory: Path, database
     result = run("failed", "forget", "--all", "--url", database.url, input="y\n")
     assert result.exit_code == 0
     assert result.stdout.endswith("2 jobs deleted\n")
-    assert "Delete 2 failed jobs permanently?" in result.stderr
+    assert "Delete 2 failed or cancelled jobs permanently?" in result.stderr
     fail_jobs(queue, engine, "d")
     assert done("failed", "forget", "--before", "2999-01-01T00:00:00+02:00", "--url", database.url) == "1 job deleted\n"
     fail_jobs(queue, engine, "e")

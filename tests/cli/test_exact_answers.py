@@ -24,7 +24,7 @@ def test_a_job_that_fails_while_forget_asks_is_not_deleted(queue, database, monk
     queue.cancel(counted)
 
     def confirm(question, **options):
-        assert question.startswith("Delete 1 failed job ")
+        assert question.startswith("Delete 1 failed or cancelled job ")
         asked_at = datetime.now(UTC)
         eventually(lambda: datetime.now(UTC) > asked_at + timedelta(milliseconds=2))  # SQLite's clock has to tick
         queue.cancel(late)

@@ -118,7 +118,7 @@ def test_a_cancelled_job_without_output_ends_it_too(queue, follow):
     queue.cancel(id := start(queue, answer))
     result = follow(id)
     assert (result.exit_code, result.stdout) == (1, "")
-    assert "has failed (cancelled)" in result.stderr
+    assert "was cancelled" in result.stderr
 
 
 def test_a_job_that_is_retried_right_after_its_end_is_followed_further(queue, follow, monkeypatch):

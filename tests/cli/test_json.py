@@ -14,7 +14,6 @@ from sqlqueue import Fail, JobContext, Queue, batch, migrations
 from sqlqueue.cli import main
 from sqlqueue.errors import LockTimeout
 from sqlqueue.testing import Clock
-from tests.docs.command_line import walk
 from tests.support.cli import directory, run
 
 __all__ = ["directory"]  # a fixture
@@ -53,8 +52,14 @@ def ids(queue):
     return ids
 
 
+def commands_of(command, name):
+    if not isinstance(command, click.Group):
+        return {name: command}
+    return {path: one for word, inner in command.commands.items() for path, one in commands_of(inner, f"{name} {word}").items()}
+
+
 def test_every_command_that_reports_something_has_json():
-    commands = {name: one for name, one in walk(main, "sqlqueue") if not isinstance(one, click.Group)}
+    commands = commands_of(main, "sqlqueue")
     assert {name for name, one in commands.items() if not any("--json" in option.opts for option in one.params)} == WITHOUT_JSON.keys()
 
 

@@ -107,7 +107,7 @@ def test_a_retry_moves_the_jobs_of_every_shard(queue):
 def test_status_has_each_shard_and_the_total(queue):
     output = cli("status").output
     assert re.findall(r"^-- shard (\w+)\n.*\ndefault +(\d)", output, re.MULTILINE) == [("eu", "1"), ("us", "2")]
-    assert output.endswith("total: pending 3, running 0, delayed 0, retrying 0, blocked 0, failed 2, workers 0\n")
+    assert output.endswith("total: pending 3, running 0, delayed 0, retrying 0, blocked 0, failed 2, cancelled 0, workers 0\n")
     cli("pause default")
     report = json.loads(cli("status --json").stdout)
     assert (report["total"], report["failed"], report["paused"], report["failed_shards"]) == (3, 2, ["default"], {})
@@ -302,7 +302,7 @@ def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue
         client = TestClient(Starlette(routes=[Mount("/admin", dashboard(app, authorize=lambda request: "ann"))]))
         overview = " ".join(re.sub("<[^>]*>", " ", client.get("/admin/").text).split())
         assert "asia not counted the database is unreachable" in overview
-        assert re.search(r"eu no worker 1 0 0 0 0 1 \d+ s 0 us no worker 2 0 0 0 0 1 \d+ s 0 Total without asia 3\+", overview)
+        assert re.search(r"eu no worker 1 0 0 0 0 1 0 \d+ s 0 us no worker 2 0 0 0 0 1 0 \d+ s 0 Total without asia 3\+", overview)
         page = client.get("/admin/shards/us/jobs/2").text
         assert 'href="/admin/shards/eu/jobs"' in page
         assert 'action="/admin/shards/us/jobs/2/cancel"' in page

@@ -212,21 +212,20 @@ def test_a_retry_of_all_matching_jobs_skips_the_cancelled_ones(
     fail_and_cancel(queue, engine, 450)
     page.goto("jobs?state=failed")
     page.get_by_role("button", name="Retry all matching").click()
-    expect(page.locator("#cancelled")).to_contain_text("This skips the 2 cancelled jobs")
-    page.get_by_role("button", name="Retry", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text("450 jobs retried; 2 cancelled jobs skipped.")
+    page.get_by_role("button", name="Retry 450 jobs").click()
+    expect(page.get_by_role("status")).to_contain_text("450 jobs retried.")
     assert queue.failed.count() == queue.failed.count(reason="cancelled") == 2
 
 
 def test_only_a_retry_that_mixes_in_cancelled_jobs_offers_to_skip_them(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
     ids = fail_and_cancel(queue, engine, 3)
-    for form in ({"do": "forget", "all": "yes"}, {"reason": "exception"}, {"reason": "cancelled"}, {"id": ids[1:3]}):
+    for form in ({"do": "forget", "all": "yes"}, {"reason": "exception"}, {"reason": "cancelled"}, {"id": ids[1:3]}, {"id": ids[::4]}):
         assert "cancelled job" not in ask(client, **form)
     assert "Skip the 1 cancelled job " in ask(client, id=ids[:2])
     assert "1 job retried; 1 cancelled job skipped." in confirm(client, ask(client, id=ids[:2]), skip_cancelled="yes")
-    assert "2 jobs retried; 2 cancelled jobs skipped." in confirm(client, ask(client, all="yes"))
+    assert "2 jobs retried." in confirm(client, ask(client, all="yes"))
     assert "1 job retried." in ask(client, id=ids[0])
-    assert "1 job retried." in confirm(client, ask(client, reason="cancelled"))
+    assert "1 job retried." in confirm(client, ask(client, state="cancelled"))
 
 
 def test_paging_shows_each_job_once(client: TestClient, queue: Queue, engine: sa.Engine) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._admin.jobs.error_lines import message_line
+from sqlqueue._admin.jobs.states import is_cancelled
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, in_groups
 from sqlqueue._database.schema import Tables
 from sqlqueue._lifecycle.failed_job_retries import failed_since
@@ -158,7 +159,7 @@ def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int
     The ids among these that belong to cancelled jobs.
     """
     failed = tables.failed.c
-    query = sa.select(failed.id).where(failed.reason == Reason.CANCELLED.value)
+    query = sa.select(failed.id).where(is_cancelled(tables.failed))
     return {id for group in in_groups(ids) for id in connection.scalars(query.where(failed.id.in_(group)))}
 
 

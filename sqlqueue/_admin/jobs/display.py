@@ -12,6 +12,7 @@ from sqlqueue._model.arguments.json_codecs import JSON
 from sqlqueue._model.arguments.serialization import HIDDEN
 from sqlqueue._model.deliveries.outcomes import AttemptError
 from sqlqueue._model.runs.steps import Kind
+from sqlqueue._model.text.failure import Reason
 
 from .records import JobRecord
 from .states import FINISHED
@@ -28,6 +29,7 @@ __all__ = [
     "format_share",
     "format_value",
     "run_seconds",
+    "shown_state",
     "subject_of",
     "timeline",
     "timestamp_of",
@@ -51,6 +53,13 @@ class TimelineEntry:
     error: str | None = None
     batch: int | None = None
     step: StepInfo | None = None
+
+
+def shown_state(job: JobRecord) -> str:
+    """
+    A job's state for people: "cancelled" instead of "failed" if it was cancelled.
+    """
+    return "cancelled" if job.reason == Reason.CANCELLED else job.state
 
 
 def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
@@ -85,13 +94,13 @@ def timeline(job: JobRecord) -> Iterator[TimelineEntry]:
         yield from _unrecorded(previous + 1, job.attempts - 1)
     if job.state == "running":
         yield TimelineEntry(job.started_at, f"attempt {job.attempts} is running", job.state, job.worker)
-    elif job.state == "failed":
+    elif shown_state(job) == "failed":
         is_already_shown = is_last_recorded and job.errors[-1].error == job.last_error
         error = None if is_already_shown else job.last_error
         yield TimelineEntry(job.finished_at, f"failed permanently ({job.reason})", job.state, error=error)
     else:
-        title = f"attempt {job.attempts} done{_took(job)}" if job.state == "done" else job.state
-        yield TimelineEntry(job.finished_at, title, job.state, job.worker)
+        title = f"attempt {job.attempts} done{_took(job)}" if job.state == "done" else shown_state(job)
+        yield TimelineEntry(job.finished_at, title, shown_state(job), job.worker)
 
 
 def _took(job: JobRecord) -> str:
@@ -283,4 +292,4 @@ def why_not_run(id: int, job: JobRecord | None) -> str:
         return f"job {id} {describe_wait(job.waits[-1])}"
     if job.state == "blocked":
         return f"job {id} is blocked, and waits for {job.waits_for}"
-    return f"job {id} is due already" if job.state == "pending" else f"job {id} is {job.state}"
+    return f"job {id} is due already" if job.state == "pending" else f"job {id} is {shown_state(job)}"

@@ -11,9 +11,11 @@ from sqlqueue._database import now
 from sqlqueue._database.schema import FAR, Tables, built_once
 from sqlqueue._driver.states import SUSPENSIONS, has_lease, is_parked, waits_for
 from sqlqueue._features.finished.expiry import TOMBSTONE
+from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import OptionError
 
 __all__ = [
+    "FAILED_FILTERS",
     "FINISHED",
     "QUEUED",
     "QUEUED_FILTERS",
@@ -23,6 +25,7 @@ __all__ = [
     "check_state",
     "due_since",
     "in_state",
+    "is_cancelled",
     "is_kept",
     "state_of",
 ]
@@ -32,7 +35,9 @@ FINISHED = ("done", "discarded", "skipped")
 STATES = (*QUEUED, "failed", *FINISHED)
 """A job is in exactly one of these."""
 QUEUED_FILTERS = (*QUEUED, "queued", "waiting", "abandoned", "reserved", "due")
-STATE_FILTERS = (*STATES, "finished", "all", *QUEUED_FILTERS[len(QUEUED) :])
+FAILED_FILTERS = ("failed", "cancelled")
+"""A cancelled job has the state "failed". Only reports show it apart."""
+STATE_FILTERS = (*STATES, "cancelled", "finished", "all", *QUEUED_FILTERS[len(QUEUED) :])
 """What a search accepts: states, groups of states, and synonyms."""
 
 
@@ -94,6 +99,13 @@ def due_since(tables: Tables) -> sa.ColumnElement[datetime]:
     jobs = tables.jobs.c
     is_due_and_blocked = in_state(tables, "blocked") & (jobs.due_at <= now())
     return sa.case((in_state(tables, "pending"), jobs.available_at), (is_due_and_blocked, jobs.due_at))
+
+
+def is_cancelled(failed: sa.FromClause) -> sa.ColumnElement[bool]:
+    """
+    Whether a row of the failed table is a cancelled job. No index has the reason, so this reads the row.
+    """
+    return failed.c.reason == Reason.CANCELLED.value
 
 
 def is_kept(tables: Tables) -> sa.ColumnElement[bool]:

@@ -195,7 +195,7 @@ def test_the_search_takes_a_key_and_an_id_as_pages_print_it(shop, waiting):
     assert shop.search("paid:") == shop.search('chat=7 "paid: 7"') == []
     shop.cancel(signal)
     (line,) = done("jobs", "list", "paid: 7").splitlines()[1:]
-    assert re.fullmatch(rf" *{signal} .* failed .* key", line)
+    assert re.fullmatch(rf" *{signal} .* cancelled .* key", line)
 
 
 @pytest.mark.every_database

@@ -67,7 +67,7 @@ def test_the_timeline_has_each_step_and_says_what_the_job_waits_for(shop, comman
     assert f"It {reason}." in html.unescape(text)
     assert ("&lt;b&gt;mail" in text, "<b>mail" in text, f'href="/batches/{join.batch}"' in text) == (True, False, True)
     shop.cancel(id)
-    assert timeline_of(command, id)[-3:-1] == ["was waiting for the signal «paid:7»", "failed permanently (cancelled)"]
+    assert timeline_of(command, id)[-2:] == ["was waiting for the signal «paid:7»", "cancelled"]
 
 
 def test_the_pages_name_the_step_that_has_failed_the_job(shop):
