@@ -95,9 +95,9 @@ def test_batches_are_listed_shown_and_cancelled(queue: Queue, engine: Engine, da
         second = batch([step.options(delay=60).bind()]).push(session).id
     queue.drain()
     assert [line.split() for line in done("batches", "list", *url).splitlines()] == [
-        ["id", "name", "state", "ended", "members", "failed", "skipped"],
-        [str(second), "-", "running", "0", "%", "1", "0", "0"],
-        [str(first), "import", "finished", "with", "failures", "100", "%", "2", "2", "0"],
+        ["id", "name", "state", "ended", "members", "failed", "cancelled", "skipped"],
+        [str(second), "-", "running", "0", "%", "1", "0", "0", "0"],
+        [str(first), "import", "finished", "with", "failures", "100", "%", "2", "2", "0", "0"],
     ]
     assert len(done("batches", "list", "--unfinished", *url).splitlines()) == 2
     assert [one["name"] for one in json.loads(done("batches", "list", "--json", *url))] == ["", "import"]

@@ -498,7 +498,7 @@ async def test_what_a_request_needs_leaves_the_loop_free_while_the_database_is_s
     requests.put_nowait({"type": "http.request"})
     await slowly(Metrics(shop.queue).asgi_app()({"type": "http", "headers": []}, requests.get, responses.put))
     assert responses.get_nowait()["status"] == 200
-    assert b"sqlqueue_failed_jobs 1.0" in responses.get_nowait()["body"]
+    assert b"sqlqueue_cancelled_jobs 1.0" in responses.get_nowait()["body"]
 
 
 @pytest.mark.parametrize("outside_of_requests", [{}, {"default": None}])
