@@ -160,7 +160,7 @@ def test_any_key_will_do(fleet, observer, key):
     assert fleet.queue.lookup(waiting).why_waiting[0].startswith("its rate limit is reached")
     assert fleet.queue.cancel(waiting)
     assert fleet.wait() == ["c"]
-    assert len(keys_in(observer, fleet.queue)) == 1
+    assert len(keys_in(observer, fleet.queue).keys() - {f"cancelled:{waiting}"}) == 1  # the fleet's queue lacks the job's code
 
 
 # --- permits that would go unused
@@ -185,7 +185,8 @@ def test_jobs_that_are_gone_hold_up_nobody(fleet, observer, way):
     fleet.push("a", "b")
     fleet.work(4)
     assert [fleet.wait(), fleet.wait()] == [["a"], ["b"]]
-    assert list(keys_in(observer, queue)) == ["rate:job/"]
+    notes = {f"cancelled:{id}" for id in ids} if way == "cancel" else set()  # the fleet's queue lacks the job's code
+    assert keys_in(observer, queue).keys() - notes == {"rate:job/"}
 
 
 def test_jobs_that_outer_middleware_skips_need_no_permit(fleet):
