@@ -14,7 +14,7 @@ from sqlqueue import JobContext, batch
 from tests.support.async_drivers import ONE_ASYNC_DRIVER
 from tests.support.internals import tables_of
 from tests.support.producers import job_ids, key_names, wait_at_most
-from tests.support.rows import before_each
+from tests.support.rows import before_each, holding, lock_of
 from tests.support.stepped import SteppedWorker
 from tests.support.steps import SERVERS, start
 from tests.support.workers import PATIENCE, Gate, eventually, failures, held_at
@@ -161,20 +161,14 @@ def test_a_missing_job_locks_no_push_out(queue, engine, convert):
 @pytest.mark.databases(*SERVERS)
 def test_it_waits_for_the_lock_of_a_duplicate_push(queue, engine, observer, convert):
     id = convert.options(unique="one").enqueue_now().id
-    statements = []
-
-    def cancel():
-        with Session(engine) as session, session.begin():
-            return queue.cancel(id, session=session)
-
-    with ThreadPoolExecutor() as pool, observer.begin() as other:
-        keys = tables_of(queue).keys
-        other.execute(sa.select(keys.c.key).where(keys.c.key.in_(key_names(observer, queue))).with_for_update())
-        with before_each(engine, "sqlqueue_keys", statements.append):
-            cancelled = pool.submit(cancel)
-            eventually(lambda: statements)
-            other.commit()
-            assert cancelled.result(PATIENCE)
+    keys = tables_of(queue).keys
+    with engine.connect() as connection:
+        wait_at_most(connection, 1)
+        with holding(engine, lock_of(keys, keys.c.key.in_(key_names(observer, queue)))):
+            with pytest.raises(sa.exc.OperationalError, match=r"(?i)lock (wait )?timeout"), connection.begin():
+                queue.cancel(id, session=connection)
+        with connection.begin():
+            assert queue.cancel(id, session=connection)
     assert key_names(observer, queue) == []
 
 

@@ -142,6 +142,16 @@ def test_children_are_not_pushed_against_an_operator_or_by_a_guess(shop, leaf, r
     assert (ran, shop.failed.get(id).error_class) == ([], "sqlqueue.errors.JoinFailed")
 
 
+def test_a_failed_child_of_a_cancelled_batch_stays_failed(shop, leaf, broken):
+    broken.add(1)
+    id = start_tree(shop, leaf)
+    shop.drain(limit=1)
+    shop.batches.cancel(shop.batches.list()[0].id)
+    shop.drain()
+    shop.failed.retry(id=id)
+    assert [job.name for job in shop.failed.list()] == ["leaf"]
+
+
 def test_the_failed_children_of_a_join_whose_error_was_handled_stay_failed(shop, leaf, broken):
     def flow(context):
         try:
