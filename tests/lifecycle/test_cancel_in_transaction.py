@@ -164,9 +164,9 @@ def test_it_waits_for_the_lock_of_a_duplicate_push(queue, engine, observer, conv
     keys = tables_of(queue).keys
     with engine.connect() as connection:
         wait_at_most(connection, 1)
-        with holding(engine, lock_of(keys, keys.c.key.in_(key_names(observer, queue)))):
-            with pytest.raises(sa.exc.OperationalError, match=r"(?i)lock (wait )?timeout"), connection.begin():
-                queue.cancel(id, session=connection)
+        push = holding(engine, lock_of(keys, keys.c.key.in_(key_names(observer, queue))))
+        with push, pytest.raises(sa.exc.OperationalError, match=r"(?i)lock (wait )?timeout"), connection.begin():
+            queue.cancel(id, session=connection)
         with connection.begin():
             assert queue.cancel(id, session=connection)
     assert key_names(observer, queue) == []
