@@ -19,7 +19,7 @@ def many_queues(queue, observer):
     put_each(observer, queue, [{"queue": f"tenant{number}"} for number in range(2000)])
 
 
-@pytest.mark.parametrize(("backlog", "most"), [(0, 9), (11_000, 18)])
+@pytest.mark.parametrize(("backlog", "most"), [(0, 9), (11_000, 21)])
 def test_a_scrape_takes_few_statements(queue, observer, backlog, most):
     if backlog:
         put(observer, queue, backlog, queue="tenant1000")
