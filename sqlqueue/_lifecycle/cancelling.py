@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sqlqueue._database import database_of, has_steps, now
+from sqlqueue._database import database_of, has_steps, now, read_by_keys
 from sqlqueue._database.controls import CANCEL, set_control
 from sqlqueue._database.schema import Query, Tables
 from sqlqueue._driver.states import is_unstarted, reservation_columns
@@ -76,68 +76,69 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
     )
 
 
-def cancel_job(transition: Transition, id: int, *, with_parent: bool = False) -> bool:
+def cancel_job(transition: Transition, id: int) -> bool:
     """
     Move a job that waits or runs to the failed table, and tell its worker. Returns False if there is no such job.
 
     Raises:
         LockTimeout: a transaction holds its row or its unique key.
     """
-    connection = transition.connection
-    tables = transition.tables
-    query = reading_to_cancel(tables).where(tables.jobs.c.id == id)
-    row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
-    if row is None:
-        if connection.execute(query).first() is None:
-            return False
-        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
-    cancel_locked(transition, row, partial(open_joins, connection, tables, [id]), with_parent=with_parent)
-    return True
-
-
-def cancel_locked(
-    transition: Transition, row: sa.Row[Any], read_joins: Callable[[], Sequence[int]], *, with_parent: bool
-) -> None:
-    """
-    Cancel the job of a row of `reading_to_cancel` that this transaction has locked.
-
-    Args:
-        read_joins: returns the batches that the job waits for.
-        with_parent: it is cancelled because a job above it is, so a retry of its parent brings it back.
-    """
-    connection = transition.connection
-    tables = transition.tables
-    id = row.id
-    if with_parent:
-        store_own_headers(connection, tables, {id: WITH_PARENT.entry(True)})
-    is_leased = row.lease_end is not None
-    ending = ending_of(
-        row, row.priority, Failure.from_text(CANCELLED, Reason.CANCELLED), row.holder if is_leased else None
-    )
-    if transition.remove([ending]):
-        if with_parent:
-            store_own_headers(connection, tables, {id: WITH_PARENT.entry(False)})
-        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
-    if ending.has_steps:
-        mark_stopped(connection, tables, read_joins())
-    if is_leased:
-        set_control(connection, tables, f"{CANCEL}{id}", row.token)
-        if row.available_at > row.now:
-            start_hold(connection, tables, (id, row.token), (row.available_at - row.now).total_seconds())
+    cancelled = cancel_jobs(transition, [id])
+    if cancelled.refusals:
+        raise cancelled.refusals[id]
+    return cancelled.jobs > 0
 
 
 def cancel_jobs(transition: Transition, ids: Sequence[int], *, with_parent: bool = False) -> Cancelled:
     """
-    Cancel those of the jobs that are not locked elsewhere.
+    Cancel those of up to 500 jobs that are not locked elsewhere.
     """
-    count = 0
-    refusals = {}
-    for id in ids:
-        try:
-            count += cancel_job(transition, id, with_parent=with_parent)
-        except LockTimeout as error:
-            refusals[id] = error
-    return Cancelled(count, refusals)
+    connection = transition.connection
+    tables = transition.tables
+    database = database_of(connection.dialect)
+    rows = connection.execute(database.lock_by_key(reading_to_cancel(tables), tables.jobs), {"ids": ids}).all()
+    existing = sa.select(tables.jobs.c.id).where(database.among(tables.jobs.c.id))
+    locked = read_by_keys(connection, existing, set(ids).difference(row.id for row in rows))
+    refusals = {row.id: _refusal(row.id, "row") for row in locked}
+    count, others = cancel_locked(transition, rows, partial(open_joins, connection, tables), with_parent=with_parent)
+    return Cancelled(count, {**refusals, **others})
+
+
+def cancel_locked(
+    transition: Transition,
+    rows: Sequence[sa.Row[Any]],
+    read_joins: Callable[[Sequence[int]], Sequence[int]],
+    *,
+    with_parent: bool,
+) -> Cancelled:
+    """
+    Cancel the jobs of rows of `reading_to_cancel` that this transaction has locked.
+
+    Args:
+        read_joins: returns the batches that some jobs wait for.
+        with_parent: they are cancelled because a job above them is, so a retry of their parents brings them back.
+    """
+    connection = transition.connection
+    tables = transition.tables
+    if with_parent:
+        store_own_headers(connection, tables, {row.id: WITH_PARENT.entry(True) for row in rows})
+    failure = Failure.from_text(CANCELLED, Reason.CANCELLED)
+    endings = [ending_of(row, row.priority, failure, None if row.lease_end is None else row.holder) for row in rows]
+    staying = transition.remove(endings)
+    if with_parent:
+        store_own_headers(connection, tables, {id: WITH_PARENT.entry(False) for id in staying})
+    if with_steps := [ending.id for ending in endings if ending.has_steps and ending.id not in staying]:
+        mark_stopped(connection, tables, read_joins(with_steps))
+    for row in rows:
+        if row.lease_end is not None and row.id not in staying:
+            set_control(connection, tables, f"{CANCEL}{row.id}", row.token)
+            if row.available_at > row.now:
+                start_hold(connection, tables, (row.id, row.token), (row.available_at - row.now).total_seconds())
+    return Cancelled(len(rows) - len(staying), {id: _refusal(id, "unique key") for id in sorted(staying)})
+
+
+def _refusal(id: int, held: str) -> LockTimeout:
+    return LockTimeout(f"job {id} cannot be cancelled: another transaction holds its {held}")
 
 
 def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:

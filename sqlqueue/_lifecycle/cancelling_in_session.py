@@ -91,7 +91,8 @@ class _Cancellation(Transition):
         _refuse_own_job(id, row.token)
         if reads_may_lag(connection):
             reveal_row(connection, tables, id)
-        cancel_locked(self, row, read_joins, with_parent=with_parent)
+        if refusals := cancel_locked(self, [row], lambda _: read_joins(), with_parent=with_parent).refusals:
+            raise refusals[id]
         return True
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:

@@ -13,7 +13,6 @@ import sqlalchemy as sa
 from sqlqueue._admin.cutoffs import last_queued_id
 from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import QUEUED
-from sqlqueue._admin.tree_cancellation import JOBS_PER_TRANSACTION
 from sqlqueue._database import database_of, in_groups, read_by_keys
 from sqlqueue._features.steps.descendants import queued_descendants
 from sqlqueue._model.deliveries.own_headers import FAILURE_OF
@@ -112,7 +111,7 @@ def _cancel_counted(queue: Queue, counted: Sequence[int], wanted: JobFilter, don
     count = 0
     locked: list[int] = []
     try:
-        for group in in_groups(counted, JOBS_PER_TRANSACTION):
+        for group in in_groups(counted):
             cancelled = controls.cancel_group(_matching(queue, replace(wanted, among=group)), children=children)
             count += cancelled.jobs
             locked += cancelled.refusals

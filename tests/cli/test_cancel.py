@@ -6,12 +6,15 @@ import json
 
 import pytest
 from click.testing import _NamedTextIOWrapper
+from sqlalchemy import Engine
 
+from sqlqueue import batch
 from sqlqueue._admin import controls
 from sqlqueue.cli import cancel
 from tests.support.cli import done, run
 from tests.support.internals import tables_of
-from tests.support.rows import holding, lock_of
+from tests.support.rows import holding, lock_of, put, statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.steps import start
 
 pytestmark = pytest.mark.any_database
@@ -108,6 +111,39 @@ def test_a_second_call_leaves_the_reaction_to_the_first(queue, url):
     assert "1 job of on_cancel or on_failure left" in done("jobs", "cancel", "document=7", *url)
     assert [job.name for job in queue.find()] == ["mark"]
     assert done("jobs", "cancel", "document=7", "--name", "mark", *url) == "1 job cancelled\n"
+
+
+@pytest.mark.every_database
+def test_a_filter_sends_no_statement_for_each_job(queue, observer, url):
+    put(observer, queue, 1200, name="mail")
+    with statements_of(Engine) as statements:
+        assert done("jobs", "cancel", "--name", "mail", *url) == "1,200 jobs cancelled\n"
+    assert len(statements) < 100
+
+
+@pytest.mark.every_database
+@pytest.mark.parametrize("is_claimed", [True, False])
+def test_one_group_hands_on_turns_slots_and_keys_and_ends_batches(queue, url, is_claimed):
+    ran = []
+    plain = queue.job(name="plain")(lambda fate, kind: ran.append(kind))
+    limited = queue.job(name="limited", limit=1)(lambda fate, kind: ran.append(kind))
+    for fate in ("go", "go", "stay", "go", "stay"):
+        plain.options(ordered_by="line").enqueue_now(fate, "ordered")
+        limited.enqueue_now(fate, "limited")
+    plain.options(unique="key").enqueue_now("go", "unique")
+    with queue.begin() as session:
+        batch([plain.bind("go", "member")] * 3, on_finish=plain.bind("stay", "callback")).push(session)
+    with SteppedWorker(queue, concurrency=20) as worker:
+        worker.stalled.add("slots")
+        if is_claimed:
+            worker.advance(1)
+        assert bool(queue.find(state="running")) == is_claimed
+        assert done("jobs", "cancel", "fate=go", *url) == "10 jobs cancelled\n"
+        plain.options(unique="key").enqueue_now("stay", "unique")
+        worker.advance(3)  # it hears of the cancellation
+        worker.stalled.clear()
+        worker.run_until(lambda: not queue.find(state="queued"))
+    assert sorted(ran) == ["callback", "limited", "limited", "ordered", "ordered", "unique"]
 
 
 def test_a_dry_run_names_missing_ids_and_a_word_gets_advice(queue, ids, url):
