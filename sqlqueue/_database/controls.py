@@ -6,11 +6,11 @@ All names are here. `docs/contributing/stored-values.md` says what follows each 
 
 import secrets
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import sqlalchemy as sa
 
-from . import after, database_of, delete_by_keys, now, update_row
+from . import after, database_of, delete_by_keys, microseconds, now, update_row
 from .schema import Tables
 
 __all__ = [
@@ -20,6 +20,8 @@ __all__ = [
     "DRAINING",
     "HOLD",
     "LAST_BATCH_ID",
+    "NOTES_KEPT",
+    "ON_CANCEL",
     "PAUSE",
     "RESTART",
     "SCHEDULE_NOTES",
@@ -46,12 +48,15 @@ TERMINATE = "terminate:"
 HOLD = "stopping:"
 SCHEDULE_NOTES = "schedule:"
 DECLARED_SCHEDULES = "declares:"
+ON_CANCEL = "reacts:"
 COPIED_FROM = "copied_from"
 SCHEMA_VERSION = "schema_version"  # the migrations write it
 LAST_BATCH_ID = "last_batch_id"
 """The control with the highest id of a deleted batch, where the database would use that id again."""
 CANCELS_KEPT = 600 * 1_000_000
 """Microseconds after which every worker has seen that a job was cancelled."""
+NOTES_KEPT = timedelta(days=30)
+"""How long cancel notes last, and the declaration of an `on_cancel` that no worker renews."""
 
 
 def list_controls(connection: sa.Connection, tables: Tables) -> dict[str, str | None]:
@@ -118,9 +123,9 @@ def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool
 
 def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
-    Delete expired controls: requests to cancel or terminate running jobs, and status reports of workers that are gone.
+    Delete expired requests to cancel or terminate running jobs, and the reports and declarations of former workers.
     """
     controls = tables.controls.c
-    is_old = controls.created_at < after(-CANCELS_KEPT)
-    is_passing = is_under(tables, CANCEL, TROUBLE, DRAINING, TERMINATE)
-    delete_by_keys(connection, tables.controls, connection.scalars(sa.select(controls.name).where(is_passing, is_old)))
+    is_over = is_under(tables, CANCEL, TROUBLE, DRAINING, TERMINATE) & (controls.created_at < after(-CANCELS_KEPT))
+    is_over |= is_under(tables, ON_CANCEL) & (controls.created_at < after(-microseconds(NOTES_KEPT.total_seconds())))
+    delete_by_keys(connection, tables.controls, connection.scalars(sa.select(controls.name).where(is_over)))

@@ -2,34 +2,33 @@
 The jobs that `on_failure` and `on_cancel` push, in the transaction that moves a job to the failed table.
 
 A process that cancels a job without its code cannot know whether it has an `on_cancel`. It leaves a *cancel note* among
-the keys, and a worker that has the code deletes the note in the transaction of the push.
+the keys, and a worker that has the code deletes the note in the transaction of the push. That push needs the failed
+job. So workers declare which names have an `on_cancel`, and such a job is not deleted while it has a note.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import timedelta
 from typing import Any
 
 import sqlalchemy as sa
 
-from sqlqueue._database import MAX_IDS_PER_STATEMENT, after, database_of, delete_by_keys, microseconds, read_by_keys
+from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, delete_by_keys, now, read_by_keys
+from sqlqueue._database.controls import NOTES_KEPT, ON_CANCEL, is_under, set_control
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.task_payloads import ended, task_entry
 from sqlqueue._model.deliveries.endings import Ending
 from sqlqueue._model.jobs.job import BoundJob, Job
 from sqlqueue._model.jobs.registry import Registry
-from sqlqueue._model.key_kinds import KeyKind
+from sqlqueue._model.key_kinds import KeyKind, digest
 from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import ArgumentError
 
 from .enqueue import enqueue
 from .task_notices import STOP_SECONDS
 
-__all__ = ["find_notes", "has_new_notes", "push_noted", "reactions_to"]
-
-NOTES_KEPT = timedelta(days=30).total_seconds()
+__all__ = ["awaiting_push", "declare_on_cancel", "find_notes", "noted_jobs", "push_noted", "reactions_to"]
 
 
 def reactions_to(
@@ -39,6 +38,7 @@ def reactions_to(
     The `on_failure` and `on_cancel` jobs of these failed jobs. Call it before their rows are deleted.
     """
     targets = {}
+    unknown = []
     for job in failed:
         reason = job.failure and job.failure.reason
         options = registry.handler_options(job.name)
@@ -48,8 +48,9 @@ def reactions_to(
         elif options.on_cancel:
             targets[job.id] = options.on_cancel, job.worker is not None
         elif not registry.knows(job.name):
-            note = {"key": _key_of(job.id), "job_id": job.id, "expires_at": after(microseconds(NOTES_KEPT))}
-            database_of(connection.dialect).insert_if_absent(connection, tables.keys, note)
+            unknown.append(job.id)
+    if unknown:
+        _leave_notes(connection, tables, unknown)
     if not targets:
         return []
     jobs = tables.jobs.c
@@ -58,53 +59,79 @@ def reactions_to(
     return [job for row in rows for job in _bind(registry, row, *targets[row.id])]
 
 
-def find_notes(connection: sa.Connection, tables: Tables, names: Collection[str]) -> Sequence[str]:
+def declare_on_cancel(connection: sa.Connection, tables: Tables, names: Iterable[str]) -> None:
     """
-    The keys of up to 500 cancel notes: those of jobs with these names, and of jobs that are no longer failed.
+    Tell processes without the code that jobs with these names have an `on_cancel`.
+    """
+    for name in sorted(names):
+        set_control(connection, tables, ON_CANCEL + digest(name), name)
+
+
+def find_notes(connection: sa.Connection, tables: Tables, names: Collection[str]) -> Sequence[int]:
+    """
+    The ids of up to 500 jobs that have a cancel note, and that have one of these names or are no longer failed.
     """
     keys = tables.keys.c
     failed = tables.failed.c
     name = sa.select(failed.name).where(failed.id == keys.job_id).scalar_subquery()
-    query = sa.select(keys.key).where(_is_note(tables), sa.func.coalesce(name, "").in_(["", *names]))
+    # A range uses the primary key. Digits sort before letters in each of PostgreSQL's collations.
+    is_note = keys.key.between(_key_of(0), f"{KeyKind.CANCEL_NOTE}:a")
+    query = sa.select(keys.job_id).where(is_note, sa.func.coalesce(name, "").in_(["", *names]))
     return connection.scalars(query.limit(MAX_IDS_PER_STATEMENT)).all()
 
 
-def has_new_notes(connection: sa.Connection, tables: Tables, seconds: float) -> bool:
+def noted_jobs(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> dict[int, str]:
     """
-    Whether a cancel note was written in the last seconds, and there are workers.
+    The names of those jobs that are cancelled and have a cancel note, by id.
     """
     keys = tables.keys.c
-    is_new = keys.expires_at > after(microseconds(NOTES_KEPT - seconds))
-    query = sa.select(keys.key).where(_is_note(tables), is_new, sa.select(tables.workers.c.id).exists())
-    return connection.scalar(query.limit(1)) is not None
+    query = sa.select(keys.job_id).where(database_of(connection.dialect).among(keys.key))
+    noted = [note.job_id for note in read_by_keys(connection, query, [*map(_key_of, ids)])]
+    return _cancelled_names(connection, tables, noted)
 
 
-def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, notes: Sequence[str]) -> int:
+def awaiting_push(connection: sa.Connection, tables: Tables, noted: Mapping[int, str]) -> list[int]:
     """
-    Delete those of the notes that are not locked, and push the `on_cancel` jobs. Returns how many notes that were.
+    Those of the `noted_jobs` for which a worker has declared an `on_cancel`.
+    """
+    query = sa.select(tables.controls.c.value).where(is_under(tables, ON_CANCEL))
+    declared = set(connection.scalars(query) if noted else ())
+    return sorted(id for id, name in noted.items() if name in declared)
+
+
+def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, ids: Sequence[int]) -> int:
+    """
+    Delete the cancel notes of up to 500 jobs, and push their `on_cancel` jobs. Returns how many notes that were.
+
+    A note stays if it is locked, or if its job is cancelled and not registered.
     """
     database = database_of(connection.dialect)
-    locking = database.lock_by_key(sa.select(*tables.keys.c["key", "job_id"]), tables.keys)
-    locked = connection.execute(locking, {"ids": notes}).all()
-    delete_by_keys(connection, tables.keys, [note.key for note in locked])
-    failed = tables.failed.c
-    names = sa.select(*failed["id", "name", "reason"]).where(database.among(failed.id))
+    locking = database.lock_by_key(sa.select(tables.keys.c.job_id), tables.keys)
+    locked = connection.scalars(locking, {"ids": [*map(_key_of, ids)]}).all()
+    names = _cancelled_names(connection, tables, locked)
+    taken = [id for id in locked if id not in names or registry.knows(names[id])]
+    delete_by_keys(connection, tables.keys, map(_key_of, taken))
+    targets = {id: job for id in names.keys() & taken if (job := registry.handler_options(names[id]).on_cancel)}
     # Payloads are read only where they are needed, because damaged text can make the read fail.
-    targets = {
-        row.id: target
-        for row in read_by_keys(connection, names, [note.job_id for note in locked])
-        if row.reason == Reason.CANCELLED and (target := registry.handler_options(row.name).on_cancel)
-    }
+    failed = tables.failed.c
     query = sa.select(*failed["id", "payload", "headers", "worker"]).where(database.among(failed.id))
     rows = sorted(read_by_keys(connection, query, targets))
     if bound := [job for row in rows for job in _bind(registry, row, targets[row.id], row.worker is not None)]:
         enqueue(connection, tables, [(job, None) for job in bound])
-    return len(locked)
+    return len(taken)
 
 
-def _is_note(tables: Tables) -> sa.ColumnElement[bool]:
-    # A range uses the primary key. Digits sort before letters in each of PostgreSQL's collations.
-    return tables.keys.c.key.between(_key_of(0), f"{KeyKind.CANCEL_NOTE}:a")
+def _leave_notes(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
+    expires_at = connection.scalars(sa.select(now())).one() + NOTES_KEPT
+    notes = [{"key": _key_of(id), "job_id": id, "expires_at": expires_at} for id in sorted(ids, key=_key_of)]
+    # The update locks a note from before a retry, which a worker would otherwise delete before this commits.
+    database_of(connection.dialect).insert_missing(connection, tables.keys, notes, update=("expires_at",))
+
+
+def _cancelled_names(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
+    failed = tables.failed.c
+    query = sa.select(*failed["id", "name", "reason"]).where(database_of(connection.dialect).among(failed.id))
+    return {row.id: row.name for row in read_by_keys(connection, query, ids) if row.reason == Reason.CANCELLED}
 
 
 def _key_of(id: int) -> str:

@@ -44,7 +44,7 @@ class AdminParts:
         self.reports: Reports = Reports(database, registry)
         self.controls: Controls = Controls(database, registry, self.deliveries.follow_up)
         self.changed_retries: ChangedRetries = ChangedRetries(database, registry, pusher.max_payload)
-        self.failed: FailedJobs = FailedJobs(database, self.changed_retries)
+        self.failed: FailedJobs = FailedJobs(database, registry, self.changed_retries)
         self.failed_counts: FailedCounts = FailedCounts(database)
         self.reruns: Reruns = Reruns(database, pusher)
         self.finished: FinishedJobs = FinishedJobs(self.reports, self.reruns)

@@ -32,7 +32,7 @@ from sqlqueue._model.runs.steps import Kind
 from sqlqueue._model.text.failure import Reason
 from sqlqueue._model.text.parsing import parse_timestamp
 from sqlqueue._model.text.wording import plural
-from sqlqueue.errors import LockTimeout, OptionError
+from sqlqueue.errors import OptionError
 
 from .format import with_notes
 from .problems import ERRORS, Unchanged, report_error
@@ -205,31 +205,34 @@ def change_many(view: View, ticked: Sequence[int], user: str) -> Rendering | str
 
 def _applying(view: View, action: Action, progress: _Progress, report: RetryReport) -> Apply:
     if action.state == "failed":
-        changed_retries = view.parts.admin.changed_retries
-        failures = FailedJobs(view.parts.database, changed_retries, cutoff=_moment(view, "cutoff"), report=report)
+        parts = view.parts
+        cutoff = _moment(view, "cutoff")
+        failures = FailedJobs(parts.database, parts.registry, parts.admin.changed_retries, cutoff=cutoff, report=report)
         change = failures.retry if action is RETRY else failures.forget
         return lambda ids: change(id=ids)
-    change_one = partial(_cancel, view, progress) if action is CANCEL else partial(_run, view)
-    return lambda ids: sum(map(change_one, ids))
+    if action is CANCEL:
+        return partial(_cancel, view, progress)
+    return lambda ids: sum(_run(view, id) for id in ids)
 
 
 def _moment(view: View, name: str) -> datetime | None:
     return parse_timestamp(view.parameters[name], name) if name in view.parameters else None
 
 
-def _cancel(view: View, progress: _Progress, id: int) -> bool:
+def _cancel(view: View, progress: _Progress, ids: Sequence[int]) -> int:
     """
-    Cancel a job, unless it has left the state in which it was counted.
+    Cancel jobs, except those that have left the state in which they were counted.
     """
-    tables = view.parts.database.tables
+    database = view.parts.database
+    tables = database.tables
     is_as_counted = in_state(tables, JobFilter(state=view.parameters.get("state", "queued")).state)
-    query = sa.select(sa.case((in_state(tables, "running"), 1), else_=0)).where(tables.jobs.c.id == id, is_as_counted)
-    is_running = view.parts.database.read(lambda connection: connection.scalar(query), autocommit=True)
-    with suppress(LockTimeout):  # the closing note counts it as unchanged
-        if is_running is not None and view.queue.cancel(id):
-            progress.running += is_running
-            return True
-    return False
+    query = sa.select(tables.jobs.c.id, sa.case((in_state(tables, "running"), 1), else_=0).label("is_running"))
+    query = query.where(tables.jobs.c.id.in_(ids), is_as_counted)
+    rows = database.read(lambda connection: connection.execute(query).all(), autocommit=True)
+    # The closing note counts locked jobs as unchanged.
+    count, locked = view.parts.admin.controls.cancel_group([row.id for row in rows], children=False)
+    progress.running += sum(row.is_running for row in rows if row.id not in locked)
+    return count
 
 
 def _run(view: View, id: int) -> bool:
@@ -302,7 +305,7 @@ def _step(action: Action, apply: Apply, ids: Sequence[int], progress: _Progress,
     Change jobs for about a second. Returns whether any are left.
     """
     deadline = time.monotonic() + STEP_SECONDS
-    size = 1 if action.state == "queued" else 200  # queued jobs are changed one by one anyway
+    size = 1 if action is RUN else 200  # jobs are made due one by one anyway
     if rate is not None:
         size = max(min(size, int(rate / 10)), 1)
     while group := ids[progress.seen : progress.seen + size]:

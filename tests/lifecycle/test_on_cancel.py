@@ -2,15 +2,19 @@
 F6: `on_cancel`, a job that is pushed once when another is cancelled.
 """
 
+from contextlib import nullcontext
 from typing import Annotated
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, Worker, batch
+from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, UnknownJob, Worker, batch
 from sqlqueue._admin.failed import failed_jobs
+from sqlqueue._lifecycle.reactions import find_notes, push_noted
+from sqlqueue._queue import parts_of
 from sqlqueue.testing import Clock
+from tests.support.cli import run
 from tests.support.internals import tables_of
 from tests.support.rows import change, put
 from tests.support.stepped import SteppedWorker
@@ -131,14 +135,80 @@ def test_forgetting_waits_for_a_live_worker(queue, convert, stranger, monkeypatc
     assert [job.name for job in jobs(queue)] == ["mark"]
 
 
-def test_keep_failed_does_not_overtake_it(queue, database, stranger):
+def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, convert, stranger, marked, monkeypatch):
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
+    Worker(queue, stop_when_empty=True).run()
+    id = convert.enqueue_now("a").id
+    stranger.cancel(id)
+    with pytest.raises(UnknownJob, match=f"cancelled job {id} cannot be deleted before its on_cancel job is pushed.*code of convert"):
+        stranger.failed.forget(id=id)
+    refused = run("failed", "forget", "--all", "--yes", "--url", database.url)
+    assert (refused.exit_code, "start a worker" in refused.output) == (2, True)
+    work_off(queue)
+    SteppedWorker(queue).maintain(2)
+    work_off(queue)
+    assert (marked, stranger.failed.forget(id=id)) == ([("a", id, {})], 1)
+
+
+def test_a_process_with_the_code_pushes_it_before_it_forgets(queue, convert, stranger):
+    stranger.cancel(convert.enqueue_now("a").id)
+    assert queue.failed.forget(all=True) == 1
+    assert ([job.name for job in jobs(queue)], notes(queue)) == (["mark"], [])
+
+
+def test_a_job_without_one_is_forgotten_at_once(queue, observer, convert, stranger, monkeypatch):
+    monkeypatch.setattr(failed_jobs.time, "sleep", pytest.fail)
+    SteppedWorker(queue).services.register()
+    ids = [queue.job(name="plain")(lambda: None).enqueue_now().id, *put(observer, queue, name="unknown")]
+    assert all(map(stranger.cancel, ids))
+    assert stranger.failed.forget(all=True) == 2
+
+
+@pytest.mark.parametrize("is_deployed", [True, False])
+def test_a_declaration_lasts_while_workers_renew_it(queue, convert, stranger, monkeypatch, is_deployed):
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
+    SteppedWorker(queue).services.register()
+    Clock(queue).advance(31 * 86_400)
+    for worker in [queue, stranger] if is_deployed else [stranger]:
+        SteppedWorker(worker).maintain(120)
+    stranger.cancel(convert.enqueue_now("a").id)
+    with pytest.raises(UnknownJob) if is_deployed else nullcontext():
+        assert stranger.failed.forget(all=True) == 1
+
+
+def test_keep_failed_does_not_overtake_it(queue, database, convert, stranger):
+    worker = SteppedWorker(queue)
+    worker.services.register()
+    stranger.cancel(convert.enqueue_now("a").id)
     with Queue(database.url, keep_failed=1) as pruning:
-        convert = pruning.job(name="convert", on_cancel=pruning.job(name="mark")(lambda: None))(lambda: None)
-        stranger.cancel(convert.enqueue_now().id)
         Clock(pruning).advance(60)
-        [prune] = [sweep for sweep in SteppedWorker(pruning).services.chores.sweeps() if sweep.name == "old failed jobs"]
-        prune.run()
+        SteppedWorker(pruning).maintain(20)
+        assert queue.failed.count() == 1
+        worker.maintain(60)
+        SteppedWorker(pruning).maintain(20)
     assert ([job.name for job in jobs(queue)], queue.failed.count()) == (["mark"], 0)
+
+
+def test_a_worker_without_the_code_leaves_a_note_that_it_found_outdated_in_a_race(queue, convert, stranger):
+    parts = parts_of(stranger)
+    id = convert.enqueue_now("a").id
+    stranger.cancel(id)
+    stranger.failed.retry(id=id)
+    outdated = parts.database.query(find_notes, [])
+    stranger.cancel(id)
+    assert (outdated, parts.database.change(push_noted, parts.registry, outdated)) == ([id], 0)
+    assert [run.name for run in queue.drain()] == ["mark"]
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_an_open_cancel_locks_the_note_of_an_earlier_one(queue, convert, stranger):
+    id = convert.enqueue_now("a").id
+    stranger.cancel(id)
+    stranger.failed.retry(id=id)
+    with stranger.begin() as session:
+        stranger.cancel(id, session=session)
+        SteppedWorker(queue).services.cancel_notes.run()
+    assert [run.name for run in queue.drain()] == ["mark"]
 
 
 @pytest.mark.parametrize("has_code", [True, False])

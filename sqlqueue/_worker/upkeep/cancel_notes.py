@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from sqlqueue._consumer.finding.finder import Finder
 from sqlqueue._database import MAX_IDS_PER_STATEMENT
 from sqlqueue._database.queue_database import QueueDatabase
-from sqlqueue._lifecycle.reactions import find_notes, push_noted
+from sqlqueue._lifecycle.reactions import declare_on_cancel, find_notes, push_noted
 from sqlqueue._model.jobs.registry import Registry
 
 __all__ = ["CancelNotes"]
@@ -20,6 +20,15 @@ class CancelNotes:
     _registry: Registry
     _finder: Finder
     _wake: Callable[[], object]
+
+    def declare(self) -> None:
+        """
+        Name the jobs that have an `on_cancel`, so that nobody forgets a cancelled one before its push.
+        """
+        registry = self._registry
+        if registry.reacts_to_cancels:
+            names = [name for name in registry.known_names() if registry.handler_options(name).on_cancel]
+            self._database.change(declare_on_cancel, names)
 
     def run(self) -> bool:
         """
