@@ -294,8 +294,8 @@ class Database(ABC):
         """
         if _in_autocommit(driver_connection(connection)) or _in_autocommit(connection.connection.dbapi_connection):
             raise NotTransactional(
-                "this connection is in autocommit: the job would exist at once, even if your work is rolled back; "
-                "push on a connection with transactions (no isolation_level='AUTOCOMMIT')"
+                "this connection is in autocommit: the change would commit at once, even if your work is rolled back; "
+                "use a connection with transactions (no isolation_level='AUTOCOMMIT')"
             )
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
