@@ -3,7 +3,8 @@ The jobs that `on_failure` and `on_cancel` push, in the transaction that moves a
 
 A process that cancels a job without its code cannot know whether it has an `on_cancel`. It leaves a *cancel note* among
 the keys, and a worker that has the code deletes the note in the transaction of the push. That push needs the failed
-job. So workers declare which names have an `on_cancel`, and such a job is not deleted while it has a note.
+job. So workers declare which names have an `on_cancel`, and such a job is not deleted while it has a note. It also gets
+a note from a process whose own version of it has no `on_cancel`.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -14,21 +15,31 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, delete_by_keys, now, read_by_keys
-from sqlqueue._database.controls import NOTES_KEPT, ON_CANCEL, is_under, set_control
+from sqlqueue._database.controls import NOTES_KEPT, ON_CANCEL, is_under, remove_control, set_control
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.task_payloads import ended, task_entry
 from sqlqueue._model.deliveries.endings import Ending
+from sqlqueue._model.deliveries.own_headers import FAILURE_OF
 from sqlqueue._model.jobs.job import BoundJob, Job
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.key_kinds import KeyKind, digest
+from sqlqueue._model.logs import log
 from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import ArgumentError
 
 from .enqueue import enqueue
 from .task_notices import STOP_SECONDS
 
-__all__ = ["awaiting_push", "declare_on_cancel", "find_notes", "noted_jobs", "push_noted", "reactions_to"]
+__all__ = [
+    "awaiting_push",
+    "declare_on_cancel",
+    "find_notes",
+    "noted_jobs",
+    "push_noted",
+    "reactions_among",
+    "reactions_to",
+]
 
 
 def reactions_to(
@@ -38,7 +49,7 @@ def reactions_to(
     The `on_failure` and `on_cancel` jobs of these failed jobs. Call it before their rows are deleted.
     """
     targets = {}
-    unknown = []
+    others = []
     for job in failed:
         reason = job.failure and job.failure.reason
         options = registry.handler_options(job.name)
@@ -47,16 +58,26 @@ def reactions_to(
                 targets[job.id] = options.on_failure, False
         elif options.on_cancel:
             targets[job.id] = options.on_cancel, job.worker is not None
-        elif not registry.knows(job.name):
-            unknown.append(job.id)
-    if unknown:
-        _leave_notes(connection, tables, unknown)
+        else:
+            others.append(job)
+    declared = _declared(connection, tables) if others else ()
+    if noted := [job.id for job in others if job.name in declared or not registry.knows(job.name)]:
+        _leave_notes(connection, tables, noted)
     if not targets:
         return []
     jobs = tables.jobs.c
     query = sa.select(jobs.id, jobs.payload, jobs.headers).where(database_of(connection.dialect).among(jobs.id))
     rows = sorted(connection.execute(query, {"ids": sorted(targets)}))
     return [job for row in rows for job in _bind(registry, row, *targets[row.id])]
+
+
+def reactions_among(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> set[int]:
+    """
+    The queued jobs of `on_cancel` and `on_failure`. They have their origin's arguments, so they match its filters.
+    """
+    jobs = tables.jobs.c
+    query = sa.select(jobs.id).where(database_of(connection.dialect).among(jobs.id))
+    return {row.id for row in read_by_keys(connection, query.where(jobs.headers.contains(FAILURE_OF.name)), ids)}
 
 
 def declare_on_cancel(connection: sa.Connection, tables: Tables, names: Iterable[str]) -> None:
@@ -94,8 +115,7 @@ def awaiting_push(connection: sa.Connection, tables: Tables, noted: Mapping[int,
     """
     Those of the `noted_jobs` for which a worker has declared an `on_cancel`.
     """
-    query = sa.select(tables.controls.c.value).where(is_under(tables, ON_CANCEL))
-    declared = set(connection.scalars(query) if noted else ())
+    declared = _declared(connection, tables) if noted else ()
     return sorted(id for id, name in noted.items() if name in declared)
 
 
@@ -103,7 +123,8 @@ def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, id
     """
     Delete the cancel notes of up to 500 jobs, and push their `on_cancel` jobs. Returns how many notes that were.
 
-    A note stays if it is locked, or if its job is cancelled and not registered.
+    A note stays if it is locked, or if its job is cancelled and not registered. If the job is registered without an
+    `on_cancel`, its declaration is deleted too. Workers that still have one renew it.
     """
     database = database_of(connection.dialect)
     locking = database.lock_by_key(sa.select(tables.keys.c.job_id), tables.keys)
@@ -112,6 +133,10 @@ def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, id
     taken = [id for id in locked if id not in names or registry.knows(names[id])]
     delete_by_keys(connection, tables.keys, map(_key_of, taken))
     targets = {id: job for id in names.keys() & taken if (job := registry.handler_options(names[id]).on_cancel)}
+    if without := {names[id] for id in names.keys() & taken if id not in targets}:
+        for name in sorted(without & _declared(connection, tables)):
+            log.warning("%s has no on_cancel in this worker, so its cancelled jobs push none", name)
+            remove_control(connection, tables, ON_CANCEL + digest(name))
     # Payloads are read only where they are needed, because damaged text can make the read fail.
     failed = tables.failed.c
     query = sa.select(*failed["id", "payload", "headers", "worker"]).where(database.among(failed.id))
@@ -119,6 +144,10 @@ def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, id
     if bound := [job for row in rows for job in _bind(registry, row, targets[row.id], row.worker is not None)]:
         enqueue(connection, tables, [(job, None) for job in bound])
     return len(taken)
+
+
+def _declared(connection: sa.Connection, tables: Tables) -> set[str]:
+    return set(connection.scalars(sa.select(tables.controls.c.value).where(is_under(tables, ON_CANCEL))))
 
 
 def _leave_notes(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:

@@ -9,7 +9,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, UnknownJob, Worker, batch
+from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, SqlQueueError, Worker, batch
 from sqlqueue._admin.failed import failed_jobs
 from sqlqueue._lifecycle.reactions import find_notes, push_noted
 from sqlqueue._queue import parts_of
@@ -139,11 +139,12 @@ def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, co
     monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
     Worker(queue, stop_when_empty=True).run()
     id = convert.enqueue_now("a").id
-    stranger.cancel(id)
-    with pytest.raises(UnknownJob, match=f"cancelled job {id} cannot be deleted before its on_cancel job is pushed.*code of convert"):
-        stranger.failed.forget(id=id)
+    other = queue.job(name="plain")(lambda: None).enqueue_now().id
+    assert all(map(stranger.cancel, (id, other)))
+    with pytest.raises(SqlQueueError, match=f"1 job deleted, and 1 left until a worker has pushed their on_cancel, such as job {id}:"):
+        stranger.failed.forget(id=[id, other])
     refused = run("failed", "forget", "--all", "--yes", "--url", database.url)
-    assert (refused.exit_code, "start a worker" in refused.output) == (2, True)
+    assert (refused.exit_code, "start a worker" in refused.output) == (1, True)
     work_off(queue)
     SteppedWorker(queue).maintain(2)
     work_off(queue)
@@ -154,6 +155,27 @@ def test_a_process_with_the_code_pushes_it_before_it_forgets(queue, convert, str
     stranger.cancel(convert.enqueue_now("a").id)
     assert queue.failed.forget(all=True) == 1
     assert ([job.name for job in jobs(queue)], notes(queue)) == (["mark"], [])
+
+
+def test_a_process_with_another_version_of_the_job_leaves_it_to_the_workers(queue, convert, stranger, monkeypatch):
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
+    worker = SteppedWorker(queue)
+    worker.services.register()
+    stranger.cancel(stranger.job(name="convert")(lambda document: None).enqueue_now("a").id)
+    with pytest.raises(SqlQueueError, match="1 left"):
+        stranger.failed.forget(all=True)
+    worker.maintain(2)
+    assert [job.name for job in jobs(queue)] == ["mark"]
+
+
+def test_a_worker_whose_job_no_longer_has_one_says_so_and_ends_the_protection(queue, convert, stranger, caplog):
+    SteppedWorker(queue).services.register()
+    without = stranger.job(name="convert")(lambda document: None)
+    stranger.cancel(without.enqueue_now("a").id)
+    SteppedWorker(stranger).maintain(120)
+    assert caplog.text.count("convert has no on_cancel in this worker") == 1
+    stranger.cancel(without.enqueue_now("b").id)
+    assert (notes(queue), stranger.failed.forget(all=True), jobs(queue)) == ([], 2, [])
 
 
 def test_a_job_without_one_is_forgotten_at_once(queue, observer, convert, stranger, monkeypatch):
@@ -172,7 +194,7 @@ def test_a_declaration_lasts_while_workers_renew_it(queue, convert, stranger, mo
     for worker in [queue, stranger] if is_deployed else [stranger]:
         SteppedWorker(worker).maintain(120)
     stranger.cancel(convert.enqueue_now("a").id)
-    with pytest.raises(UnknownJob) if is_deployed else nullcontext():
+    with pytest.raises(SqlQueueError) if is_deployed else nullcontext():
         assert stranger.failed.forget(all=True) == 1
 
 
