@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import Any
 
 import click
-import sqlalchemy as sa
 
 from sqlqueue._admin.cutoffs import last_queued_id
+from sqlqueue._admin.failed.failed_queries import cancelled_among
 from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import QUEUED
-from sqlqueue._database import database_of, in_groups, read_by_keys
+from sqlqueue._database import in_groups
 from sqlqueue._features.steps.descendants import queued_descendants
-from sqlqueue._model.deliveries.own_headers import FAILURE_OF
+from sqlqueue._lifecycle.reactions import reactions_among
 from sqlqueue._model.text.wording import plural
 from sqlqueue._queue import Queue, parts_of
 
@@ -56,8 +56,10 @@ def cancel_jobs(*, state: str | None, children: bool, yes: bool, dry_run: bool, 
     counted = [id for id in _matching(queue, replace(wanted, among=ids or None)) if id <= last]
     if ids:
         print_report(unchanged_ids=sorted(set(ids).difference(counted)))
-    elif wanted.name is None:
-        counted = _without_reactions(queue, counted)
+    elif wanted.name is None and (reactions := parts_of(queue).database.query(reactions_among, counted)):
+        left = f"{plural(len(reactions), 'job')} of on_cancel or on_failure left"
+        print_report(f"{left}: to cancel such jobs, give their --name", skipped_ids=sorted(reactions))
+        counted = [id for id in counted if id not in reactions]
     if dry_run:
         _print_count(len(counted), f"would be {done}")
         return
@@ -69,21 +71,6 @@ def cancel_jobs(*, state: str | None, children: bool, yes: bool, dry_run: bool, 
 def _matching(queue: Queue, wanted: JobFilter) -> list[int]:
     finder = parts_of(queue).admin.reports.search()
     return list(finder.ids(finder.tables.jobs, wanted))
-
-
-def _without_reactions(queue: Queue, ids: Sequence[int]) -> list[int]:
-    """
-    Leave the jobs of `on_cancel` and `on_failure`. With their origin's arguments, they would match a second call.
-    """
-    database = parts_of(queue).database
-    jobs = database.tables.jobs.c
-    query = sa.select(jobs.id).where(database_of(database.engine.dialect).among(jobs.id))
-    query = query.where(jobs.headers.contains(FAILURE_OF.name))
-    reactions = {row.id for row in database.read(lambda connection: read_by_keys(connection, query, ids))}
-    if reactions:
-        left = f"{plural(len(reactions), 'job')} of on_cancel or on_failure left"
-        print_report(f"{left}: to cancel such jobs, give their --name", skipped_ids=sorted(reactions))
-    return [id for id in ids if id not in reactions]
 
 
 def _cancel_by_id(queue: Queue, ids: Sequence[int], done: str, *, children: bool) -> None:
@@ -115,6 +102,8 @@ def _cancel_counted(queue: Queue, counted: Sequence[int], wanted: JobFilter, don
             cancelled = controls.cancel_group(_matching(queue, replace(wanted, among=group)), children=children)
             count += cancelled.jobs
             locked += cancelled.refusals
+        if children:  # a counted job may have ended as the child of another
+            count = len(parts_of(queue).database.query(cancelled_among, counted))
     finally:
         _print_count(count, done)
         print_report(locked_ids=locked)

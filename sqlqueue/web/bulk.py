@@ -26,6 +26,7 @@ from sqlqueue._admin.reruns import RerunReport, done_by_default, without_repeats
 from sqlqueue._database import microseconds
 from sqlqueue._database.schema import Tables
 from sqlqueue._features.unique.taking import take_once
+from sqlqueue._lifecycle.reactions import reactions_among
 from sqlqueue._model.key_kinds import KeyKind, digest
 from sqlqueue._model.logs import log
 from sqlqueue._model.runs.steps import Kind
@@ -116,6 +117,11 @@ def confirmation(view: View, ticked: Sequence[int]) -> Rendering | None:
     if action is RETRY and ticked:  # a filter takes cancelled jobs only if it asks for them
         cancelled = _left_by_retry(view, ids, skips_cancelled=True)[0]
         page["cancelled"] = 0 if cancelled == set(ids) else len(cancelled)
+    if action is CANCEL and not ticked and "name" not in given:
+        reactions = view.parts.database.query(reactions_among, ids)
+        page["reactions"] = len(reactions)
+        if not (ids := [id for id in ids if id not in reactions]):
+            raise Unchanged("only jobs of on_cancel and on_failure match: to cancel them, select their rows")
     if action is RERUN:
         form["nonce"] = secrets.token_urlsafe(12)
         if not ticked:

@@ -16,6 +16,7 @@ from tests.support.internals import tables_of
 from tests.support.rows import holding, lock_of, put, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.steps import start
+from tests.support.workers import work_off
 
 pytestmark = pytest.mark.any_database
 NOTHING = {"changed": 0, "dry_run": False, "unchanged_ids": [], "locked_ids": [], "skipped_ids": []}
@@ -175,6 +176,30 @@ def test_a_child_whose_id_is_in_a_later_group_is_not_missing(queue, url):
     queue.cancel(id, children=True)
     result = run("failed", "retry", *(str(job.id) for job in queue.failed.list(limit=1000)), *url)
     assert (result.exit_code, result.stdout) == (0, "502 jobs put back\n")
+
+
+def test_children_that_match_count_as_in_the_dry_run(queue, url):
+    leaf = queue.job(name="leaf", queue="leaves")(lambda: None)
+    start(queue, lambda context: context.join("all", [leaf.bind()] * 2))
+    queue.drain(queues="default")
+    command = ("jobs", "cancel", "--since", "1h", "--children", *url)
+    assert [done(*command, "--dry-run"), done(*command)] == [f"3 jobs {verb}cancelled with all children\n" for verb in ("would be ", "")]
+    assert done("failed", "list", *url).endswith("(or --reason cancelled)\n")
+
+
+def test_the_error_of_a_parent_leads_to_its_child_that_was_cancelled_alone(queue, url):
+    leaf = queue.job(name="leaf", queue="leaves")(lambda: 7)
+    id = start(queue, lambda context: context.join("all", [leaf.bind()]), keep=60)
+    queue.drain(queues="default")
+    [child] = queue.find(name="leaf")
+    done("jobs", "cancel", "--since", "1h", *url)
+    done("failed", "retry", str(id), *url)
+    work_off(queue)
+    assert "a child that was cancelled alone needs a retry of its own first" in queue.lookup(id).last_error
+    for failed in (child.id, id):
+        done("failed", "retry", str(failed), *url)
+    queue.drain()
+    assert queue.result(id) == [7]
 
 
 @pytest.mark.parametrize("by_id", [True, False])

@@ -88,6 +88,17 @@ def test_a_counted_job_that_has_started_is_not_cancelled(client, queue, engine):
     assert "1 job cancelled. A running async or isolated handler stops" in confirm(client, ask(client, do="cancel", state="running"))
 
 
+def test_cancelling_all_that_match_leaves_the_jobs_of_on_cancel(client, queue):
+    convert = queue.job(name="convert", on_cancel=queue.job(name="mark")(lambda: None))(lambda: None)
+    queue.cancel(convert.enqueue_now().id)
+    assert "Only jobs of on_cancel and on_failure match" in ask(client, do="cancel", state="pending")
+    convert.enqueue_now()
+    question = ask(client, do="cancel", state="pending")
+    assert "This leaves 1 job of on_cancel" in question
+    assert "1 job cancelled" in confirm(client, question)
+    assert "2 jobs cancelled" in confirm(client, ask(client, do="cancel", state="pending", name="mark"))
+
+
 def test_a_later_step_does_not_retry_the_next_copy_of_a_unique_job(client, queue, monkeypatch):
     monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
     runs = []

@@ -21,7 +21,10 @@ __all__ = ["StepErrors"]
 
 MAX_CAUSES = 20
 ADVICE_WITHOUT_NAME = "the error of a step or wait is stored: see context.retrying() and «failed retry --from-step»"
-RETRY_CHILDREN = "another attempt would get the same results: retry this job, which also retries its failed children"
+RETRY_CHILDREN = (
+    "another attempt would get the same results: retry this job, which also retries its failed children,"
+    " but a child that was cancelled alone needs a retry of its own first"
+)
 
 
 class _Lasting(NamedTuple):
