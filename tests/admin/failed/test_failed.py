@@ -408,7 +408,7 @@ def test_many_jobs_are_forgotten_a_group_at_a_time(queue: Queue, observer: Engin
     put_failed(observer, queue, 1200)
     with statements_of(own_database(queue).engine) as seen:
         assert queue.failed.forget(all=True) == 1200
-    assert len(seen) == 12  # the cutoff; cancel notes; three times: which, lock, delete; and the look that finds no more
+    assert len(seen) == 14  # the cutoff; three times: which, cancel notes, lock, delete; and the look that finds no more
 
 
 def test_the_newest_failure_comes_first(queue: Queue, observer: Engine) -> None:
