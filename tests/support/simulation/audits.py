@@ -142,7 +142,7 @@ def _check_parked(world: World) -> None:
     on_way = {gate for job in gated if not job.row.is_parked for gate in job.gates}
     on_way |= {gate for lease in history.cancelled if lease.may_go_on(now) for gate in lease.job.gates}
     in_grace = any(now < worker.grace_ends for worker in world.serving())
-    on_way |= {gate for lease in history.cancelled if in_grace and lease.worker.has_had_trouble for gate in lease.job.gates}
+    on_way |= {gate for lease in history.cancelled if in_grace and _is_abandoned(world, lease) for gate in lease.job.gates}
     # The hold of a series lasts until its worker says that it has ended, or as long as a lease.
     for leases in history.handovers:
         worker, renewed = leases[0].worker, max(lease.until for lease in leases)

@@ -28,7 +28,8 @@ def retry_from_step(world: FlowWorld, flow: Flow) -> None:
     unfinished = [child for step in later for child in step.children if child.state == "queued"]
     world.scheduler.note(f"forgets {later}")
     try:
-        _retry(world, flow, from_step=later[0].name)
+        if not _retry(world, flow, from_step=later[0].name):
+            return
     except StepError:
         assert unfinished, f"D1 the retry of {flow} from {later[0]} is refused without a reason"
         world.history.reached["refused to forget a join"] += 1
@@ -61,8 +62,9 @@ def _retry(world: FlowWorld, flow: Flow, from_step: str | None = None) -> int:
             raise AssertionError(f"F2 {flow} is retried with an argument that does not fit")
         world.history.reached["refused argument"] += 1
     arguments = {"version": flow.version + 1} if luck < 0.5 else None
+    holders = [one for one in world.plans.flows.values() if "unique" in flow.options and "unique" in one.options and one.state == "queued"]
     count = _retry_or_refuse(world, flow, from_step, arguments)
-    assert count == (flow.state == "failed"), f"F2 the retry returns {count}, and {flow} was {flow.state}"
+    assert count == (flow.state == "failed" and not holders), f"F2 the retry returns {count}, and {flow} was {flow.state} beside {holders}"
     if count and arguments:
         flow.version += 1
         world.history.reached["changed argument" if from_step is None else "changed argument from a step"] += 1
@@ -71,12 +73,12 @@ def _retry(world: FlowWorld, flow: Flow, from_step: str | None = None) -> int:
 
 def _retry_or_refuse(world: FlowWorld, flow: Flow, from_step: str | None, arguments: dict[str, Any] | None) -> int:
     world.scheduler.note(f"retries with {arguments}")
-    before = world.tables.snapshot()
+    before, count = world.tables.snapshot(), 0
     try:
-        return world.application.queue.failed.retry(id=flow.id, from_step=from_step, arguments=arguments)
-    except ArgumentError, StepError:
-        assert world.tables.snapshot() == before, f"F2 the refused retry of {flow} has changed something"
-        raise
+        count = world.application.queue.failed.retry(id=flow.id, from_step=from_step, arguments=arguments)
+    finally:
+        assert count or world.tables.snapshot() == before, f"F2 the refused retry of {flow} has changed something"
+    return count
 
 
 def _begun_steps(world: FlowWorld, flow: Flow) -> list[Step]:
