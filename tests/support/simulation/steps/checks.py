@@ -39,6 +39,9 @@ def check_commit(world: FlowWorld, action: str | None = None) -> None:
             flow.state = "queued" if flow in queued else "removed"
     for flow, row in queued.items():
         if flow.state != "queued":
+            if flow.is_skipped_by_cancel and flow.parent.was_retried:
+                flow.state, flow.row, flow.is_skipped_by_cancel = "planned", None, False
+                world.history.reached["skipped child pushed again"] += 1
             assert flow.state == "planned", f"P1 B2 D1 {flow} is pushed for the second time"
             pending = [member for member in flow.members if member in queued and not member.was_retried]
             assert not pending, f"B2 the callback {flow} is pushed before {pending} have ended"
@@ -88,6 +91,7 @@ def _leave(world: FlowWorld, flow: Flow, failure: FailedRow | None, action: str 
         assert flow.may_be_skipped or _is_replaced(world, flow), f"I1 {flow} has vanished"
         assert not flow.has_steps, f"I1 {flow} is skipped, and has begun its steps"
         flow.state, how = "removed", "skipped"
+        flow.is_skipped_by_cancel = flow.parent is not None and flow.parent.was_cancelled
     world.scheduler.note(f"{flow}: {how}")
     world.history.reached[how] += 1
     world.history.reached[f"{how} with steps"] += flow.has_steps

@@ -135,6 +135,8 @@ class Flow:
     """What that was at each claim, by its token."""
     was_cancelled: bool = False
     may_be_skipped: bool = False
+    is_skipped_by_cancel: bool = False
+    """Then the replay of its retried parent pushes it again."""
     returned: list[str] = field(default_factory=list)
     """The values that its forgotten receives had taken, the oldest first."""
 
