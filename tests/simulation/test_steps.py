@@ -11,6 +11,7 @@ from contextlib import suppress
 import pytest
 import sqlalchemy as sa
 
+from sqlqueue._features.steps.tries import Tries
 from sqlqueue.errors import StaleDelivery
 from tests.simulation.seeds import new_seeds
 from tests.support.internals import end_waits_now, now, suspend, update_own_row
@@ -138,7 +139,7 @@ FAULTS = {
     "steps outlive their job": ("sqlqueue._lifecycle.transition.delete_steps", lambda *arguments: None, "I6"),
     "steps outlive a forgotten job": ("sqlqueue._lifecycle.failed_job_retries.delete_steps", lambda *arguments: None, "I6"),
     "a key stays waited for": ("sqlqueue._features.steps.records.forget_waits", lambda *arguments: None, "I6"),
-    "the count of failures starts over": ("sqlqueue._execution.steps.retries.failures_in", lambda backoff: 0, "D1"),
+    "the count of failures starts over": ("sqlqueue._execution.steps.retries.StepRetries.tries_of", lambda *arguments: Tries(), "D1"),
     "a backoff is skipped": ("sqlqueue._execution.steps.retries.StepRetries.end_backoff", lambda *arguments: None, "I4"),
     "a finally runs its step": ("sqlqueue._execution.steps.runner.RunSteps._check_run", lambda self: None, "D1 .* in a finally"),
     "steps in flight are dropped": ("sqlqueue._execution.steps.branches.Branches.run_new_work", fly_unseen, "D1"),
