@@ -15,6 +15,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Fixed, JobContext, Queue
 from tests.support.internals import tables_of
+from tests.support.rows import terminate_backend
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS
 from tests.support.workers import work_off
 
@@ -107,8 +108,11 @@ def test_a_busy_handler_whose_connection_is_killed_keeps_its_attempt_under_an_id
             if len(attempts) == 1:
                 session.execute(sa.text(f"SELECT {'pg_sleep' if is_postgresql else 'SLEEP'}({OVER_THE_LIMIT})"))
                 id = session.scalar(sa.text("SELECT pg_backend_pid()" if is_postgresql else "SELECT CONNECTION_ID()"))
-                with observer.connect() as connection:
-                    connection.exec_driver_sql(f"SELECT pg_terminate_backend({id}, 5000)" if is_postgresql else f"KILL {id}")
+                if is_postgresql:
+                    terminate_backend(observer, id)
+                else:
+                    with observer.connect() as connection:
+                        connection.exec_driver_sql(f"KILL {id}")
 
         work.enqueue_now()
         work_off(shop)
