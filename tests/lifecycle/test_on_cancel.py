@@ -105,6 +105,8 @@ def test_a_short_run_takes_it(queue, convert, stranger, marked, run):
 def test_a_worker_finds_it_under_a_collation_that_is_not_bytewise(fresh_database):
     with Queue(fresh_database.url) as queue, Queue(fresh_database.url) as stranger:
         with queue.begin() as session:
+            if not session.scalar(sa.text("SELECT count(*) FROM pg_collation WHERE collname = 'en-x-icu'")):
+                pytest.skip("this server is built without ICU")
             queue.metadata.create_all(session.connection())
             session.execute(sa.text('ALTER TABLE sqlqueue_keys ALTER key TYPE varchar(190) COLLATE "en-x-icu"'))
         convert = queue.job(name="convert", on_cancel=queue.job(name="mark")(lambda: None))(lambda: None)
