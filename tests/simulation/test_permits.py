@@ -78,7 +78,8 @@ def test_permits_and_replacements_keep_the_guarantees_in_all_situations(simulate
 def test_permits_and_replacements_keep_the_guarantees_in_each_scenario(simulate, server):
     first = SEEDS[server.name]
     for seed in range(first, first + len(SCENARIOS)):
-        simulate(seed + len(SCENARIOS) * (seed in LEFT_OUT), PermitWorld)
+        next_of_its_scenario = seed + len(SCENARIOS)
+        simulate(next_of_its_scenario if seed in LEFT_OUT else seed, PermitWorld)
 
 
 @pytest.mark.explore

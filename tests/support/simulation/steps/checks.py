@@ -40,7 +40,9 @@ def check_commit(world: FlowWorld, action: str | None = None) -> None:
     for flow, row in queued.items():
         if flow.state != "queued":
             if flow.is_skipped_by_cancel and flow.parent.was_retried:
-                flow.state, flow.row, flow.is_skipped_by_cancel = "planned", None, False
+                flow.state = "planned"
+                flow.row = None
+                flow.is_skipped_by_cancel = False
                 world.history.reached["skipped child pushed again"] += 1
             assert flow.state == "planned", f"P1 B2 D1 {flow} is pushed for the second time"
             pending = [member for member in flow.members if member in queued and not member.was_retried]

@@ -73,7 +73,8 @@ def _retry(world: FlowWorld, flow: Flow, from_step: str | None = None) -> int:
 
 def _retry_or_refuse(world: FlowWorld, flow: Flow, from_step: str | None, arguments: dict[str, Any] | None) -> int:
     world.scheduler.note(f"retries with {arguments}")
-    before, count = world.tables.snapshot(), 0
+    before = world.tables.snapshot()
+    count = 0
     try:
         count = world.application.queue.failed.retry(id=flow.id, from_step=from_step, arguments=arguments)
     finally:
