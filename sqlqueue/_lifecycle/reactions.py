@@ -3,11 +3,11 @@ The jobs that `on_failure` and `on_cancel` push, in the transaction that moves a
 
 A process that cancels a job without its code cannot know whether it has an `on_cancel`. It leaves a *cancel note* among
 the keys, and a worker that has the code deletes the note in the transaction of the push. That push needs the failed
-job. So workers declare which names have an `on_cancel`, and such a job is not deleted while it has a note. It also gets
-a note from a process whose own version of it has no `on_cancel`.
+job. So workers declare which names have an `on_cancel`, and such a job is not deleted while it has a note. A process
+whose own version of a declared job has no `on_cancel` counts as one without the code.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -15,7 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sqlqueue._database import MAX_IDS_PER_STATEMENT, database_of, delete_by_keys, now, read_by_keys
-from sqlqueue._database.controls import NOTES_KEPT, ON_CANCEL, is_under, remove_control, set_control
+from sqlqueue._database.controls import NOTES_KEPT, ON_CANCEL, is_under, set_control
 from sqlqueue._database.schema import Tables
 from sqlqueue._model.arguments.serialization import from_json
 from sqlqueue._model.arguments.task_payloads import ended, task_entry
@@ -24,7 +24,6 @@ from sqlqueue._model.deliveries.own_headers import FAILURE_OF
 from sqlqueue._model.jobs.job import BoundJob, Job
 from sqlqueue._model.jobs.registry import Registry
 from sqlqueue._model.key_kinds import KeyKind, digest
-from sqlqueue._model.logs import log
 from sqlqueue._model.text.failure import Reason
 from sqlqueue.errors import ArgumentError
 
@@ -35,6 +34,7 @@ __all__ = [
     "awaiting_push",
     "declare_on_cancel",
     "find_notes",
+    "is_awaiting_push",
     "noted_jobs",
     "push_noted",
     "reactions_among",
@@ -60,7 +60,7 @@ def reactions_to(
             targets[job.id] = options.on_cancel, job.worker is not None
         else:
             others.append(job)
-    declared = _declared(connection, tables) if others else ()
+    declared = set(connection.scalars(_declared_names(tables))) if others else ()
     if noted := [job.id for job in others if job.name in declared or not registry.knows(job.name)]:
         _leave_notes(connection, tables, noted)
     if not targets:
@@ -80,24 +80,25 @@ def reactions_among(connection: sa.Connection, tables: Tables, ids: Iterable[int
     return {row.id for row in read_by_keys(connection, query.where(jobs.headers.contains(FAILURE_OF.name)), ids)}
 
 
-def declare_on_cancel(connection: sa.Connection, tables: Tables, names: Iterable[str]) -> None:
+def declare_on_cancel(connection: sa.Connection, tables: Tables, registry: Registry) -> None:
     """
-    Tell processes without the code that jobs with these names have an `on_cancel`.
+    Tell other processes which of these jobs have an `on_cancel`.
     """
-    for name in sorted(names):
+    for name in sorted(_names_with_on_cancel(registry)):
         set_control(connection, tables, ON_CANCEL + digest(name), name)
 
 
-def find_notes(connection: sa.Connection, tables: Tables, names: Collection[str]) -> Sequence[int]:
+def find_notes(connection: sa.Connection, tables: Tables, registry: Registry) -> Sequence[int]:
     """
-    The ids of up to 500 jobs that have a cancel note, and that have one of these names or are no longer failed.
+    The ids of up to 500 jobs with a cancel note that this process may take.
     """
     keys = tables.keys.c
     failed = tables.failed.c
-    name = sa.select(failed.name).where(failed.id == keys.job_id).scalar_subquery()
+    # EXISTS would let a planner read the whole failed table.
+    left = sa.select(failed.id).where(failed.id == keys.job_id, _is_left_to_others(tables, registry)).scalar_subquery()
     # A range uses the primary key. Digits sort before letters in each of PostgreSQL's collations.
     is_note = keys.key.between(_key_of(0), f"{KeyKind.CANCEL_NOTE}:a")
-    query = sa.select(keys.job_id).where(is_note, sa.func.coalesce(name, "").in_(["", *names]))
+    query = sa.select(keys.job_id).where(is_note, left.is_(None))
     return connection.scalars(query.limit(MAX_IDS_PER_STATEMENT)).all()
 
 
@@ -105,38 +106,36 @@ def noted_jobs(connection: sa.Connection, tables: Tables, ids: Iterable[int]) ->
     """
     The names of those jobs that are cancelled and have a cancel note, by id.
     """
-    keys = tables.keys.c
-    query = sa.select(keys.job_id).where(database_of(connection.dialect).among(keys.key))
-    noted = [note.job_id for note in read_by_keys(connection, query, [*map(_key_of, ids)])]
-    return _cancelled_names(connection, tables, noted)
+    return _names_of(connection, tables, ids, _is_cancelled(tables) & _has_note(tables))
 
 
-def awaiting_push(connection: sa.Connection, tables: Tables, noted: Mapping[int, str]) -> list[int]:
+def awaiting_push(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> list[int]:
     """
-    Those of the `noted_jobs` for which a worker has declared an `on_cancel`.
+    Those of the jobs that `is_awaiting_push`.
     """
-    declared = _declared(connection, tables) if noted else ()
-    return sorted(id for id, name in noted.items() if name in declared)
+    return sorted(_names_of(connection, tables, ids, is_awaiting_push(tables)))
+
+
+def is_awaiting_push(tables: Tables) -> sa.ColumnElement[bool]:
+    """
+    The condition that a failed job is cancelled, and that its declared `on_cancel` has yet to be pushed.
+    """
+    return _is_cancelled(tables) & tables.failed.c.name.in_(_declared_names(tables)) & _has_note(tables)
 
 
 def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, ids: Sequence[int]) -> int:
     """
     Delete the cancel notes of up to 500 jobs, and push their `on_cancel` jobs. Returns how many notes that were.
 
-    A note stays if it is locked, or if its job is cancelled and not registered. If the job is registered without an
-    `on_cancel`, its declaration is deleted too. Workers that still have one renew it.
+    A note stays if it is locked, or if only another process can have its job's `on_cancel`.
     """
     database = database_of(connection.dialect)
     locking = database.lock_by_key(sa.select(tables.keys.c.job_id), tables.keys)
     locked = connection.scalars(locking, {"ids": [*map(_key_of, ids)]}).all()
-    names = _cancelled_names(connection, tables, locked)
-    taken = [id for id in locked if id not in names or registry.knows(names[id])]
+    taken = {*locked}.difference(_names_of(connection, tables, locked, _is_left_to_others(tables, registry)))
     delete_by_keys(connection, tables.keys, map(_key_of, taken))
-    targets = {id: job for id in names.keys() & taken if (job := registry.handler_options(names[id]).on_cancel)}
-    if without := {names[id] for id in names.keys() & taken if id not in targets}:
-        for name in sorted(without & _declared(connection, tables)):
-            log.warning("%s has no on_cancel in this worker, so its cancelled jobs push none", name)
-            remove_control(connection, tables, ON_CANCEL + digest(name))
+    names = _names_of(connection, tables, taken, _is_cancelled(tables))
+    targets = {id: job for id, name in names.items() if (job := registry.handler_options(name).on_cancel)}
     # Payloads are read only where they are needed, because damaged text can make the read fail.
     failed = tables.failed.c
     query = sa.select(*failed["id", "payload", "headers", "worker"]).where(database.among(failed.id))
@@ -146,8 +145,31 @@ def push_noted(connection: sa.Connection, tables: Tables, registry: Registry, id
     return len(taken)
 
 
-def _declared(connection: sa.Connection, tables: Tables) -> set[str]:
-    return set(connection.scalars(sa.select(tables.controls.c.value).where(is_under(tables, ON_CANCEL))))
+def _is_left_to_others(tables: Tables, registry: Registry) -> sa.ColumnElement[bool]:
+    """
+    The condition that a failed job is cancelled, and may have an `on_cancel` that this process lacks.
+    """
+    name = tables.failed.c.name
+    may_have_one = name.not_in(registry.known_names()) | name.in_(_declared_names(tables))
+    return _is_cancelled(tables) & may_have_one & name.not_in(_names_with_on_cancel(registry))
+
+
+def _is_cancelled(tables: Tables) -> sa.ColumnElement[bool]:
+    return tables.failed.c.reason == Reason.CANCELLED.value
+
+
+def _has_note(tables: Tables) -> sa.ColumnElement[bool]:
+    # With a parameter in place of the literal, MySQL might convert the column, and not use its index.
+    key = sa.literal_column(f"'{KeyKind.CANCEL_NOTE.prefix}'", sa.String).concat(tables.failed.c.id)
+    return sa.select(tables.keys.c.job_id).where(tables.keys.c.key == key).scalar_subquery().is_not(None)
+
+
+def _declared_names(tables: Tables) -> sa.Select[str]:
+    return sa.select(tables.controls.c.value).where(is_under(tables, ON_CANCEL))
+
+
+def _names_with_on_cancel(registry: Registry) -> list[str]:
+    return [name for name in registry.known_names() if registry.handler_options(name).on_cancel]
 
 
 def _leave_notes(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
@@ -157,10 +179,14 @@ def _leave_notes(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
     database_of(connection.dialect).insert_missing(connection, tables.keys, notes, update=("expires_at",))
 
 
-def _cancelled_names(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
+def _names_of(
+    connection: sa.Connection, tables: Tables, ids: Iterable[int], condition: sa.ColumnElement[bool]
+) -> dict[int, str]:
     failed = tables.failed.c
-    query = sa.select(*failed["id", "name", "reason"]).where(database_of(connection.dialect).among(failed.id))
-    return {row.id: row.name for row in read_by_keys(connection, query, ids) if row.reason == Reason.CANCELLED}
+    # In WHERE, the condition might make a planner pick the index on the name.
+    query = sa.select(failed.id, failed.name, sa.case((condition, 1), else_=0).label("matches"))
+    rows = read_by_keys(connection, query.where(database_of(connection.dialect).among(failed.id)), ids)
+    return {row.id: row.name for row in rows if row.matches}
 
 
 def _key_of(id: int) -> str:

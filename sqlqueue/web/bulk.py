@@ -18,7 +18,7 @@ from typing import Literal, NamedTuple
 import sqlalchemy as sa
 
 from sqlqueue._admin.cutoffs import failure_cutoff
-from sqlqueue._admin.failed.failed_jobs import FailedJobs
+from sqlqueue._admin.failed.failed_jobs import UNTIL_PUSHED, FailedJobs
 from sqlqueue._admin.failed.retry_reports import RetryReport
 from sqlqueue._admin.jobs.job_filter import JobFilter
 from sqlqueue._admin.jobs.states import in_state
@@ -90,6 +90,8 @@ class _Progress:
     """How many jobs were running when they were cancelled."""
     left_out: int
     """How many jobs cannot be pushed again."""
+    staying: int
+    """How many jobs cannot be deleted before the push of their `on_cancel`."""
 
 
 def is_first_time(connection: sa.Connection, tables: Tables, what: object) -> bool:
@@ -213,9 +215,10 @@ def _applying(view: View, action: Action, progress: _Progress, report: RetryRepo
     if action.state == "failed":
         parts = view.parts
         cutoff = _moment(view, "cutoff")
-        failures = FailedJobs(parts.database, parts.registry, parts.admin.changed_retries, cutoff=cutoff, report=report)
-        change = failures.retry if action is RETRY else failures.forget
-        return lambda ids: change(id=ids)
+        failures = partial(FailedJobs, parts.database, parts.registry, parts.admin.changed_retries, cutoff=cutoff)
+        if action is RETRY:
+            return lambda ids: failures(report=report).retry(id=ids)
+        return partial(_forget, failures, progress)
     if action is CANCEL:
         return partial(_cancel, view, progress)
     return lambda ids: sum(_run(view, id) for id in ids)
@@ -223,6 +226,13 @@ def _applying(view: View, action: Action, progress: _Progress, report: RetryRepo
 
 def _moment(view: View, name: str) -> datetime | None:
     return parse_timestamp(view.parameters[name], name) if name in view.parameters else None
+
+
+def _forget(failures: Callable[..., FailedJobs], progress: _Progress, ids: Sequence[int]) -> int:
+    staying: list[int] = []
+    count = failures(staying=staying).forget(id=ids)
+    progress.staying += len(staying)
+    return count
 
 
 def _cancel(view: View, progress: _Progress, ids: Sequence[int]) -> int:
@@ -297,9 +307,11 @@ def _closing_note(action: Action, progress: _Progress, waiting: int, report: Ret
     if progress.left_out:
         ids = ", ".join(named) + (" and more" if progress.left_out > len(named) else "")
         notes.append(f"{plural(progress.left_out, 'job')} left out ({ids}): each one's page says why")
-    explained = progress.cancelled + progress.left_out + waiting + report.duplicates
+    explained = progress.cancelled + progress.left_out + progress.staying + waiting + report.duplicates
     if (left := progress.total - progress.changed - explained) > 0:
         notes.append(f"{left:,} had changed meanwhile or were locked")
+    if progress.staying:
+        notes.append(f"{progress.staying:,} left {UNTIL_PUSHED}")
     note = with_notes("; ".join(notes), [*report.notes(), HANDLERS_GO_ON] if progress.running else report.notes())
     if not progress.changed:
         raise Unchanged(note)

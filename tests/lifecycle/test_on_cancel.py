@@ -2,6 +2,7 @@
 F6: `on_cancel`, a job that is pushed once when another is cancelled.
 """
 
+import json
 from contextlib import nullcontext
 from typing import Annotated
 
@@ -11,8 +12,10 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, JobContext, Queue, RegistrationError, Sensitive, SqlQueueError, Worker, batch
 from sqlqueue._admin.failed import failed_jobs
+from sqlqueue._admin.storage import pruning
 from sqlqueue._lifecycle.reactions import find_notes, push_noted
 from sqlqueue._queue import parts_of
+from sqlqueue._worker.upkeep.repairer import REPAIR_EVERY
 from sqlqueue.testing import Clock
 from tests.support.cli import run
 from tests.support.internals import tables_of
@@ -137,16 +140,21 @@ def test_forgetting_waits_for_a_live_worker(queue, convert, stranger, monkeypatc
     assert [job.name for job in jobs(queue)] == ["mark"]
 
 
-def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, convert, stranger, marked, monkeypatch):
+def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, observer, convert, stranger, marked, monkeypatch):
     monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
     Worker(queue, stop_when_empty=True).run()
     id = convert.enqueue_now("a").id
     other = queue.job(name="plain")(lambda: None).enqueue_now().id
     assert all(map(stranger.cancel, (id, other)))
-    with pytest.raises(SqlQueueError, match=f"1 job deleted, and 1 left until a worker has pushed their on_cancel, such as job {id}:"):
+    with pytest.raises(SqlQueueError, match="1 job deleted, and 1 left until their on_cancel is pushed"):
         stranger.failed.forget(id=[id, other])
-    refused = run("failed", "forget", "--all", "--yes", "--url", database.url)
-    assert (refused.exit_code, "start a worker" in refused.output) == (1, True)
+    for by_id in (False, True):
+        [other] = put(observer, queue)
+        stranger.cancel(other)
+        selection = [str(id), str(other)] if by_id else ["--all", "--yes"]
+        refused = run("failed", "forget", *selection, "--json", "--url", database.url)
+        assert (refused.exit_code, json.loads(refused.stdout)["changed"]) == (1, 1)
+        assert "1 job could not be deleted until their on_cancel is pushed. Start a worker" in refused.stderr
     work_off(queue)
     SteppedWorker(queue).maintain(2)
     work_off(queue)
@@ -170,14 +178,49 @@ def test_a_process_with_another_version_of_the_job_leaves_it_to_the_workers(queu
     assert [job.name for job in jobs(queue)] == ["mark"]
 
 
-def test_a_worker_whose_job_no_longer_has_one_says_so_and_ends_the_protection(queue, convert, stranger, caplog):
+def test_a_worker_with_another_version_of_the_job_leaves_it_to_the_others(queue, convert, stranger):
+    """As in a deploy that adds an on_cancel, or after a rollback."""
     SteppedWorker(queue).services.register()
-    without = stranger.job(name="convert")(lambda document: None)
-    stranger.cancel(without.enqueue_now("a").id)
+    id = stranger.job(name="convert")(lambda document: None).enqueue_now("a").id
+    stranger.cancel(id)
     SteppedWorker(stranger).maintain(120)
-    assert caplog.text.count("convert has no on_cancel in this worker") == 1
-    stranger.cancel(without.enqueue_now("b").id)
-    assert (notes(queue), stranger.failed.forget(all=True), jobs(queue)) == ([], 2, [])
+    parts = parts_of(stranger)
+    assert parts.database.change(push_noted, parts.registry, [id]) == 0, "also if it found the note before the declaration"
+    assert [run.name for run in queue.drain()] == ["mark"]
+
+
+def test_many_notes_for_other_workers_hold_up_neither_the_rest_nor_keep_failed(queue, database, observer, convert, stranger, monkeypatch):
+    monkeypatch.setattr(pruning, "ROWS_PER_STEP", 500)
+    SteppedWorker(queue).services.register()
+    ids = put(observer, queue, 501, name="convert")
+    last = max(ids, key=str)  # its note is found last
+    change(observer, queue, [last], name="print")
+    assert run("jobs", "cancel", *(str(id) for id in ids if id != last), "--url", database.url).exit_code == 0
+    stranger.cancel(last)
+    with Queue(database.url, keep_failed=1) as older:
+        older.job(name="convert")(lambda: None)
+        older.job(name="print", on_cancel=older.job(name="tidy")(lambda: None))(lambda: None)
+        Clock(older).advance(60)
+        SteppedWorker(older).maintain(20)
+    assert ([job.name for job in jobs(queue)], queue.failed.count(), len(notes(queue))) == (["tidy"], 500, 500)
+
+
+def test_force_forgets_a_job_whose_on_cancel_was_removed_and_leaves_the_others_protected(queue, database, convert, stranger, monkeypatch):
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
+    SteppedWorker(queue).services.register()
+    ids = [convert.enqueue_now(document).id for document in "abcd"]
+    assert all(map(stranger.cancel, ids))
+    assert stranger.failed.forget(id=ids[0], force=True) == 1
+    assert run("failed", "forget", str(ids[1]), "--force", "--url", database.url).output == "1 job deleted\n"
+    with pytest.raises(SqlQueueError, match=r"2 left.*--app.*--force.*without"):
+        stranger.failed.forget(all=True)
+    assert queue.failed.forget(id=ids[2], force=True) == 1
+    assert [job.name for job in jobs(queue)] == ["mark"], "a process with the code still pushes it"
+    assert run("failed", "forget", "--name", "convert", "--force", "--url", database.url).output == "1 job deleted\n"
+
+
+def test_forgetting_waits_for_longer_than_a_worker_takes_to_look_twice():
+    assert failed_jobs.NOTE_PATIENCE > 2 * REPAIR_EVERY
 
 
 def test_a_job_without_one_is_forgotten_at_once(queue, observer, convert, stranger, monkeypatch):
@@ -218,7 +261,7 @@ def test_a_worker_without_the_code_leaves_a_note_that_it_found_outdated_in_a_rac
     id = convert.enqueue_now("a").id
     stranger.cancel(id)
     stranger.failed.retry(id=id)
-    outdated = parts.database.query(find_notes, [])
+    outdated = parts.database.query(find_notes, parts.registry)
     stranger.cancel(id)
     assert (outdated, parts.database.change(push_noted, parts.registry, outdated)) == ([id], 0)
     assert [run.name for run in queue.drain()] == ["mark"]

@@ -16,7 +16,8 @@ import sqlalchemy as sa
 from playwright.sync_api import Page, Route, expect
 from starlette.testclient import TestClient
 
-from sqlqueue import Queue, Sensitive
+from sqlqueue import Queue, Sensitive, Worker
+from sqlqueue._admin.failed import failed_jobs
 from sqlqueue.testing import Clock
 from sqlqueue.web import bulk, dashboard, pages, view
 from sqlqueue.web.selections import pack_ids
@@ -97,6 +98,18 @@ def test_cancelling_all_that_match_leaves_the_jobs_of_on_cancel(client, queue):
     assert "This leaves 1 job of on_cancel" in question
     assert "1 job cancelled" in confirm(client, question)
     assert "2 jobs cancelled" in confirm(client, ask(client, do="cancel", state="pending", name="mark"))
+
+
+def test_deleting_goes_on_past_a_job_whose_on_cancel_is_yet_to_be_pushed(client, queue, engine, database, monkeypatch):
+    monkeypatch.setattr(failed_jobs, "NOTE_PATIENCE", 0)
+    with Queue(database.url) as application:
+        convert = application.job(name="convert", on_cancel=application.job(name="mark")(lambda: None))(lambda: None)
+        Worker(application, stop_when_empty=True).run()
+        ids = [convert.enqueue_now().id, *put(engine, queue, 2)]
+    assert all(map(queue.cancel, ids))
+    page = confirm(client, ask(client, do="forget", reason="cancelled"), rate="19")
+    assert "2 jobs deleted; 1 left until their on_cancel is pushed" in page
+    assert [job.id for job in queue.failed.list()] == ids[:1]
 
 
 def test_a_later_step_does_not_retry_the_next_copy_of_a_unique_job(client, queue, monkeypatch):

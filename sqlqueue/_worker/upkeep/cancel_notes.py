@@ -25,16 +25,14 @@ class CancelNotes:
         """
         Name the jobs that have an `on_cancel`, so that nobody forgets a cancelled one before its push.
         """
-        registry = self._registry
-        if registry.reacts_to_cancels:
-            names = [name for name in registry.known_names() if registry.handler_options(name).on_cancel]
-            self._database.change(declare_on_cancel, names)
+        if self._registry.reacts_to_cancels:
+            self._database.change(declare_on_cancel, self._registry)
 
     def run(self) -> bool:
         """
         Take up to 500 notes. Returns whether more may be left.
         """
-        notes = self._database.query(find_notes, self._registry.known_names())
+        notes = self._database.query(find_notes, self._registry)
         if not notes:
             return False
         count = self._database.change(push_noted, self._registry, notes)
