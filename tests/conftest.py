@@ -36,7 +36,15 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.levels import NOT_IN_GATE, cases_in_part, is_in_core, is_simulation, out_of_rotation, runs_on_every_version
+from tests.support.levels import (
+    NOT_IN_GATE,
+    cases_in_part,
+    is_in_core,
+    is_simulation,
+    out_of_rotation,
+    runs_on_every_version,
+    slow_out_of_rotation,
+)
 from tests.support.sampling import left_out
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.startup import python_path
@@ -176,6 +184,9 @@ def leave_to_release(items: list[pytest.Item]) -> None:
         candidates = {item.nodeid: item for item in items if "server" in item.fixturenames and not marks_of(item) & fixed}
         for node_id in out_of_rotation(candidates, int(rotation)):
             candidates[node_id].add_marker(pytest.mark.release_only)
+        slow = {item.nodeid: item for item in items if item.get_closest_marker("slow") and not marks_of(item) & fixed}
+        for node_id in slow_out_of_rotation(slow, int(rotation)):
+            slow[node_id].add_marker(pytest.mark.release_only)
 
 
 def marks_of(item: pytest.Item) -> set[str]:

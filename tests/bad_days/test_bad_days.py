@@ -50,6 +50,7 @@ def survive(fresh_database, tmp_path):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("day", DAYS)
@@ -58,6 +59,7 @@ def test_a_pattern_survives_a_bad_day(survive, job, day):
     survive(job, day)
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 @pytest.mark.databases("mysql", "mariadb")
 @pytest.mark.parametrize("day", DAYS)

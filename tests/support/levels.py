@@ -1,5 +1,5 @@
 """
-Which cases run at which level: `nox` runs the core, the gate gives most tests one database in rotation, a release runs all fixed cases,
+Which cases run at which level: `nox` runs the core, the gate rotates the databases and the slow cases, a release runs all fixed cases,
 and `explore` the rest.
 """
 
@@ -79,6 +79,20 @@ def out_of_rotation(node_ids, rotation):
     for name, cases in alike.items():
         chosen = cases[(number_of(name) + rotation) % len(cases)]
         waiting.update(case for case in cases if case != chosen)
+    return waiting
+
+
+def slow_out_of_rotation(node_ids, rotation):
+    """
+    Of these slow cases, four in five. Those about locks and races stay.
+
+    Five has no factor in common with any number of databases, so a case meets each of its databases in twenty rotations.
+    """
+    waiting = set()
+    for node_id in node_ids:
+        test, _, parameters = node_id.partition("[")
+        if not stays_on_every_server(test) and (number_of(test + DATABASE.sub("", parameters, count=1)) + rotation) % 5:
+            waiting.add(node_id)
     return waiting
 
 

@@ -6,7 +6,15 @@ from collections import Counter
 
 import pytest
 
-from tests.support.levels import ALL_BUT_SLOW, ON_EVERY_SERVER, ON_EVERY_VERSION, cases_in_part, is_among, out_of_rotation
+from tests.support.levels import (
+    ALL_BUT_SLOW,
+    ON_EVERY_SERVER,
+    ON_EVERY_VERSION,
+    cases_in_part,
+    is_among,
+    out_of_rotation,
+    slow_out_of_rotation,
+)
 from tests.support.paths import ROOT
 from tests.support.servers import NAMES
 
@@ -25,6 +33,14 @@ def test_a_rotation_has_one_database_for_each_case_and_four_rotations_have_every
     assert set.union(*rotations) == cases
 
 
+@pytest.mark.parametrize("databases", [NAMES, ("sqlite", "mysql", "mariadb"), ("sqlite", "postgresql"), ("mysql",)])
+def test_five_rotations_have_each_slow_case_once_and_twenty_have_it_on_each_database(databases):
+    cases = cases_of("processes/test_group.py::test_it", databases)
+    rotations = [cases - out_of_rotation(cases, rotation) - slow_out_of_rotation(cases, rotation) for rotation in range(7, 27)]
+    assert list(Counter(case.rpartition("-")[2] for running in rotations[:5] for case in running).values()) == [1] * 20
+    assert set.union(*rotations) == cases
+
+
 @pytest.mark.parametrize(
     "test",
     [
@@ -34,7 +50,7 @@ def test_a_rotation_has_one_database_for_each_case_and_four_rotations_have_every
     ],
 )
 def test_claims_locks_and_races_wait_for_no_rotation(test):
-    assert out_of_rotation(cases_of(test), 0) == set()
+    assert out_of_rotation(cases_of(test), 0) == slow_out_of_rotation(cases_of(test), 0) == set()
 
 
 def test_each_case_is_in_exactly_one_part_and_the_parts_share_each_test_evenly():
