@@ -146,7 +146,7 @@ def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, ob
     id = convert.enqueue_now("a").id
     other = queue.job(name="plain")(lambda: None).enqueue_now().id
     assert all(map(stranger.cancel, (id, other)))
-    with pytest.raises(SqlQueueError, match="1 job deleted, and 1 left until their on_cancel is pushed"):
+    with pytest.raises(SqlQueueError, match="1 job deleted, and 1 left until on_cancel is pushed"):
         stranger.failed.forget(id=[id, other])
     for by_id in (False, True):
         [other] = put(observer, queue)
@@ -154,7 +154,7 @@ def test_forgetting_is_refused_while_the_workers_are_stopped(queue, database, ob
         selection = [str(id), str(other)] if by_id else ["--all", "--yes"]
         refused = run("failed", "forget", *selection, "--json", "--url", database.url)
         assert (refused.exit_code, json.loads(refused.stdout)["changed"]) == (1, 1)
-        assert "1 job could not be deleted until their on_cancel is pushed. Start a worker" in refused.stderr
+        assert "1 job could not be deleted until on_cancel is pushed. Start a worker" in refused.stderr
     work_off(queue)
     SteppedWorker(queue).maintain(2)
     work_off(queue)
@@ -212,7 +212,7 @@ def test_force_forgets_a_job_whose_on_cancel_was_removed_and_leaves_the_others_p
     assert all(map(stranger.cancel, ids))
     assert stranger.failed.forget(id=ids[0], force=True) == 1
     assert run("failed", "forget", str(ids[1]), "--force", "--url", database.url).output == "1 job deleted\n"
-    with pytest.raises(SqlQueueError, match=r"2 left.*--app.*--force.*without"):
+    with pytest.raises(SqlQueueError, match=r"2 left.*--app.*--force.*gives up"):
         stranger.failed.forget(all=True)
     assert queue.failed.forget(id=ids[2], force=True) == 1
     assert [job.name for job in jobs(queue)] == ["mark"], "a process with the code still pushes it"

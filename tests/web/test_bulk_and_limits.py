@@ -108,7 +108,7 @@ def test_deleting_goes_on_past_a_job_whose_on_cancel_is_yet_to_be_pushed(client,
         ids = [convert.enqueue_now().id, *put(engine, queue, 2)]
     assert all(map(queue.cancel, ids))
     page = confirm(client, ask(client, do="forget", reason="cancelled"), rate="19")
-    assert "2 jobs deleted; 1 left until their on_cancel is pushed" in page
+    assert "2 jobs deleted; 1 left until on_cancel is pushed" in page
     assert [job.id for job in queue.failed.list()] == ids[:1]
 
 
