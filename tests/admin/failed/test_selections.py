@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Fail, OptionError, Retry
 from tests.support.cli import done, refused, run
+from tests.support.internals import tables_of
 from tests.support.large_tables import fill
 from tests.support.workers import work_off
 
@@ -81,7 +82,16 @@ def test_a_job_that_somebody_else_takes_meanwhile_is_reported(queue, engine, url
 
     queue.failed.forget(id=first)
     monkeypatch.setattr(failed, "failed_among", find_one_more)
-    assert refused(1, "failed", "retry", f"{first},{second}", *url) == "somebody else has retried or deleted 1 job meanwhile"
+    assert refused(1, "failed", "retry", f"{first},{second}", *url) == "somebody else has locked, retried or deleted 1 job meanwhile"
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("command", ["retry", "forget"])
+def test_a_held_job_is_not_called_missing(queue, engine, url, command):
+    [id] = fill(engine, queue, "failed", 1)
+    with queue.begin() as session:
+        session.execute(sa.select(tables_of(queue).failed.c.id).with_for_update())
+        assert "somebody else has locked" in refused(1, "failed", command, str(id), *url)
 
 
 @pytest.mark.any_database
