@@ -78,6 +78,7 @@ def test_a_session_survives_it_on_sqlite(survive, job, day):
     survive(job, day)
 
 
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize(("job", "day"), WRONG_BEFORE)
 def test_the_cells_that_were_wrong_in_a_release_are_right(survive, job, day):

@@ -599,7 +599,7 @@ FLASK_APP = """
 """
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("extension", "start", "init"),
     [

@@ -295,7 +295,7 @@ def test_an_application_that_sets_up_logging_keeps_its_own(
         assert all(line.startswith("mine INFO done ") for line in jobs)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("options", ["--reload", "--processes 1 --isolated"])
 def test_child_processes_prefer_the_current_directory_but_not_to_our_libraries(

@@ -49,6 +49,7 @@ def sqlqueue(directory, line, *, path=None):
 # --- the jobs that a worker knows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("app", "imported", "problem"),
     [
@@ -78,6 +79,7 @@ def test_a_package_named_src_is_no_double_import(directory):
     assert run("doctor", "--app", "src.acme").exit_code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["", "--processes 1"])
 def test_a_worker_says_which_jobs_it_knows(directory, options):
     write(directory, {"acme.py": QUEUE, "jobs.py": "from acme import queue\n@queue.job\ndef b(): pass\n@queue.job\ndef a(): pass"})
@@ -126,6 +128,7 @@ def test_the_project_s_file_is_read_from_a_subdirectory_too(directory, monkeypat
     assert databases(directory) == ["file.db"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["--processes 1", "--isolated"])
 def test_child_processes_get_the_variables(directory, options):
     job = "@queue.job(name='show')\ndef show(): print(os.environ['ACME_URL'])"
@@ -180,6 +183,7 @@ def test_the_missing_package_is_named(directory, monkeypatch):
 # --- options
 
 
+@pytest.mark.slow
 def test_an_edit_in_another_directory_restarts_the_worker(host, tmp_path_factory):
     sibling = tmp_path_factory.mktemp("sibling")
     worker = host.work(f"--reload-dir {os.path.relpath(sibling, host.folder)}")
@@ -214,6 +218,7 @@ def speak():
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("child", ["", "--isolated", "--processes 1"])
 @pytest.mark.parametrize(
     ("options", "configuration", "shown", "hidden"),
@@ -320,6 +325,7 @@ def test_without_such_a_flag_the_application_prints_as_usual(directory):
     assert done("migrate", "-A", "acme").startswith("hello\n")
 
 
+@pytest.mark.slow
 def test_a_correct_first_run_prints_no_warning(directory):
     code = """
 from sqlalchemy.ext.asyncio import create_async_engine

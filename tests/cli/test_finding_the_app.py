@@ -85,6 +85,7 @@ def test_a_module_without_exactly_one_queue_is_refused(directory, app, code, mes
     assert message in refused(2, "status", "--app", app)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", CHILDREN)
 def test_a_module_is_enough_in_the_environment_in_pyproject_and_for_child_processes(directory, option):
     write(directory, {"acme/__init__.py": "", "acme/queue.py": QUEUE + JOB})
@@ -175,6 +176,7 @@ def test_the_urls_of_copy_start_where_the_command_was_typed(directory, below):
     assert databases(directory) == ["docs/guides/new.db", "docs/guides/old.db"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", CHILDREN)
 @pytest.mark.parametrize(("url", "database"), [([], "acme.db"), (["--url=sqlite:///here.db"], "docs/guides/here.db")])
 def test_child_processes_use_the_same_database(directory, below, option, url, database):

@@ -287,12 +287,14 @@ def job_of(story: Story, name: str, what: str) -> dict[str, Any]:
     return story.jobs[story.ids[name][what]]
 
 
+@pytest.mark.slow
 def test_the_hosts_really_are_an_hour_off(story: Story) -> None:
     for name, off in OFF.items():
         ours, theirs = (datetime.fromtimestamp(float(number), UTC) for number in (story.started, story.told[name][0].split()[1]))
         assert timedelta(0) <= theirs - off - ours < timedelta(seconds=PATIENCE)
 
 
+@pytest.mark.slow
 def test_hosts_that_are_an_hour_off_do_what_is_due_and_stop_when_told(story: Story) -> None:
     if story.trouble is not None:
         raise story.trouble
@@ -315,6 +317,7 @@ def test_a_job_that_is_due_runs_and_one_that_is_not_waits(story: Story) -> None:
         assert job_of(story, name, "not due")["attempts"] == 0
 
 
+@pytest.mark.slow
 def test_a_live_lease_is_left_alone_and_an_ended_one_is_not(story: Story) -> None:
     for name in OFF:
         held = job_of(story, name, "held")

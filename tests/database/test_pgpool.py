@@ -57,6 +57,7 @@ def test_a_plain_server_is_marked_and_logs_no_error(database, poolers, driver, l
     assert "ERROR" not in primary.log.read_text()[before:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 def test_a_long_read_on_the_standby_is_not_ended(database, poolers, driver, caplog):
     pooler, nodes = poolers["standby"], []

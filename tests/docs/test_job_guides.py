@@ -344,7 +344,7 @@ def test_a_runaway_regex_is_stopped(queue, directory, arguments):
     assert queue.failed.get(pushed.id).reason == "timed_out"
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("rolls_back", [False, True])
 def test_the_tests_of_the_page_about_testing_pass(directory: Path, rolls_back: bool) -> None:
     *tests, own_conftest, own_test = blocks("docs/guides/testing.md", "python")[:-2]
@@ -356,7 +356,7 @@ def test_the_tests_of_the_page_about_testing_pass(directory: Path, rolls_back: b
     assert f" {len(files) - 1} passed in " in printed, printed
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.drivers({"sqlite": ["aiosqlite"], "postgresql": ["asyncpg", "psycopg"], "mysql": ["aiomysql"], "mariadb": ["asyncmy"]})
 def test_the_async_rollback_fixture_leaves_nothing_behind(directory, fresh_database, driver, monkeypatch):
     conftest, test = blocks("docs/guides/testing.md", "python")[-2:]
@@ -410,7 +410,7 @@ def speak():
 """
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--isolated"]])
 def test_structlog_s_fields_stay_fields(directory, queue, options):
     save(block("developing", "structlog.configure"))

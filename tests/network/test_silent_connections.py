@@ -112,6 +112,7 @@ def test_silence_is_noticed_while_another_session_runs_a_statement_with_an_emoji
     assert "the server is not working for it" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [False, True], ids=["lost", "applied"])
 def test_a_handlers_commit_that_gets_no_answer_takes_effect_once(queue, network, account, is_applied):
     far, attempts = queue_through(network, "url"), []
@@ -144,6 +145,7 @@ def test_a_cut_between_the_handlers_end_and_its_completion_is_noticed(queue, net
     assert (attempts, account()) == ([1, 1], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_factory", [False, True], ids=["own engine", "session_factory"])
 def test_a_plain_handler_is_protected_too(queue, network, account, has_factory):
     far = watch_quickly(Queue(network.url, session_factory=sessionmaker(sa.create_engine(network.url)) if has_factory else None))
@@ -160,6 +162,7 @@ def test_a_plain_handler_is_protected_too(queue, network, account, has_factory):
     assert account() == 1
 
 
+@pytest.mark.slow
 @pytest.mark.drivers({"postgresql": ["psycopg"], "mysql": ["pymysql"], "mariadb": ["pymysql"]})
 def test_a_ping_of_a_pooled_connection_has_a_deadline_and_costs_no_attempt(queue, network, driver):
     far, attempts = queue_through(network, driver, pool_pre_ping=True), []
@@ -172,6 +175,7 @@ def test_a_ping_of_a_pooled_connection_has_a_deadline_and_costs_no_attempt(queue
     assert attempts == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.drivers({"postgresql": ["url", "async asyncpg"], "mysql": ["url"], "mariadb": ["async aiomysql"]})
 def test_a_long_statement_and_an_idle_transaction_are_left_alone(queue, network, database, account, driver):
     """N2: a healthy handler is not ended."""
@@ -250,6 +254,7 @@ def test_a_wait_has_a_deadline_when_the_server_cannot_be_asked(network, caplog):
     assert "it has reached its deadline" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.drivers({"postgresql": ["psycopg2"], "mysql": [], "mariadb": ["pymysql"]})
 def test_a_jobs_connect_through_the_applications_engine_has_a_timeout(queue, network, driver):
     far, errors = queue_through(network, driver, poolclass=sa.NullPool), []
@@ -267,6 +272,7 @@ def test_a_jobs_connect_through_the_applications_engine_has_a_timeout(queue, net
     assert errors
 
 
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("own", ["url", "engine"])
 def test_set_role_changes_neither_verdict(queue, network, account, own):
@@ -313,6 +319,7 @@ def test_the_first_connection_of_a_session_factory_is_marked(queue, network, acc
     assert (attempts, account()) == ([1, 1], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["connect", "checkout"])
 @pytest.mark.drivers({"postgresql": ["psycopg", "async asyncpg"], "mysql": [], "mariadb": ["pymysql"]})
 def test_a_listener_of_the_pool_that_gets_no_answer_costs_no_attempt(queue, network, driver, event):
@@ -343,6 +350,7 @@ def test_a_new_connection_of_the_queues_may_fall_silent_before_its_first_job(que
     assert (attempts, len(cuts)) == ([1], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("source", [str, sa.create_engine], ids=["url", "engine"])
 def test_a_handler_may_send_for_as_long_as_the_server_does_not_read(queue, database, engine, account, source, monkeypatch):

@@ -23,6 +23,7 @@ def can_bind(address, port=0):
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "address", "options"),
     [

@@ -156,6 +156,7 @@ def test_an_async_task_has_its_request_retries_time_limits_and_the_lifespan(shop
     assert [*map(outcome, results)] == ["tidied", TimeLimitExceeded]
 
 
+@pytest.mark.slow
 @with_control
 @pytest.mark.parametrize("flags", ["", "--pool-start-method spawn"])
 def test_the_time_limits_of_the_command_line_apply(shop, flags):
@@ -183,6 +184,7 @@ def test_a_child_is_replaced_at_its_limit(shop, host, flag, children):
     assert sorted(file.name for file in host.folder.glob("w[.-]*")) == ["w-1.txt", "w.pid", "w.txt"]
 
 
+@pytest.mark.slow
 @with_control
 @pytest.mark.parametrize("pool", ["solo", "threads", "gevent"])
 def test_other_pools_run_tasks_in_the_worker_and_let_them_finish(shop, host, pool):
@@ -200,6 +202,7 @@ def test_other_pools_run_tasks_in_the_worker_and_let_them_finish(shop, host, poo
     assert [result.ready() for result in results].count(True) == at_once
 
 
+@pytest.mark.slow
 @with_control
 def test_a_warm_shutdown_finishes_the_running_task_and_a_cold_one_does_not(shop, host):
     late, worker = shop.send("wait_late"), shop.start()
@@ -215,6 +218,7 @@ def test_a_warm_shutdown_finishes_the_running_task_and_a_cold_one_does_not(shop,
     assert (worker.wait(), outcome(late)) == (0, "finished")
 
 
+@pytest.mark.slow
 @with_control
 def test_a_cold_shutdown_lets_the_task_of_a_thread_finish(shop, host):
     result, worker = shop.send("mark", ("start", 1.5)), shop.start("-P threads")
@@ -253,6 +257,7 @@ def test_a_task_is_retried_after_a_crash_if_it_asks_for_that(shop):
     assert shop.call("crash") == 1
 
 
+@pytest.mark.slow
 @with_control
 def test_a_killed_child_fails_its_task_or_repeats_it(shop, host):
     shop.start("-c 2")
@@ -264,6 +269,7 @@ def test_a_killed_child_fails_its_task_or_repeats_it(shop, host):
     assert [*map(outcome, results)] == [WorkerLostError, "finished"]
 
 
+@pytest.mark.slow
 @with_control
 @pytest.mark.parametrize("way", ["timer", "task"])
 def test_the_application_can_end_its_worker(shop, host, way):
@@ -287,6 +293,7 @@ def test_a_terminated_task_can_clean_up_and_is_killed_if_it_goes_on(shop, host):
     assert "lack of memory" not in worker.log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 def test_a_member_that_is_terminated_while_it_sends_the_body_of_its_chord_still_sends_it(shop, host, monkeypatch, pool):
     with Redis(Redis.find() or pytest.skip("redis-server is not installed"), host.folder / "redis") as backend:
@@ -315,6 +322,7 @@ def test_a_hard_shutdown_hands_the_task_of_solo_back(shop, host):
     assert "] received" in worker.log
 
 
+@pytest.mark.slow
 def test_a_killed_worker_leaves_no_process_and_loses_no_task(shop, host):
     result, worker = shop.send("freeze"), shop.start("-c 2 -B -l info", "--lease 3")
     host.notes("waiting")
@@ -363,6 +371,7 @@ def test_a_signal_to_every_process_of_the_service_lets_the_task_finish(shop, hos
     assert (worker.wait(), outcome(result)) == (0, "finished")
 
 
+@pytest.mark.slow
 def test_native_jobs_run_unless_the_flags_leave_their_queue_out(shop, host):
     shop.configure("native")
     host.push("native")

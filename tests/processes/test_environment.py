@@ -87,6 +87,7 @@ def test_children_keep_the_flags_of_the_interpreter(host, flags, expected):
     assert f"flags {expected}" in program.log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("command", "imports"), [("-m shop", "from . import other"), ("shop", "import other")])
 def test_isolated_jobs_may_live_in_the_main_module_of_a_package(host, command, imports):
     (package := host.folder / "shop").mkdir()

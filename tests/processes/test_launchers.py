@@ -49,6 +49,7 @@ def launch(host, launcher, worker):
     return host.python(*arguments[launcher], program=program)
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 @pytest.mark.parametrize("target", ["the launcher", "every process"])
 @pytest.mark.parametrize("worker", WORKERS)
@@ -152,6 +153,7 @@ def test_sigusr1_keeps_the_use_that_the_application_has_for_it(host, use, words)
     assert "no job is running" not in worker.log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["", "--processes 1"])
 def test_a_worker_that_is_given_time_waits_for_the_migration(host, options):
     url = f"sqlite:///{host.folder}/new.db"

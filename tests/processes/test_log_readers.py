@@ -79,6 +79,7 @@ def test_while_the_log_stalls_a_worker_claims_nothing_and_is_not_ready(host, pip
     assert host.queue.find() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["", "--processes 1"])
 def test_the_shutdown_timeout_does_not_wait_for_the_log(host, pipe, options):
     worker = stall_on_a_failure(host, pipe, f"--shutdown-timeout 0.5 {options}")
@@ -94,6 +95,7 @@ def test_outcomes_are_written_while_the_log_stalls(host, pipe):
     assert worker.stop() == 1
 
 
+@pytest.mark.slow
 def test_a_long_queue_of_short_jobs_leaves_nothing_to_repeat(host, pipe):
     with host.queue.begin() as session:
         for _ in range(12_000):
@@ -122,6 +124,7 @@ def test_an_idle_worker_exits_although_its_last_line_cannot_be_written(host, pip
     assert worker.stop() == 0
 
 
+@pytest.mark.slow
 def test_a_stopping_worker_renews_its_leases_while_the_log_stalls(host, pipe):
     host.push("wait")
     worker = host.work("--processes 1 --lease 2", **pipe.streams)
@@ -135,6 +138,7 @@ def test_a_stopping_worker_renews_its_leases_while_the_log_stalls(host, pipe):
     assert host.queue.find() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 @pytest.mark.parametrize("options", ["", "--isolated", "--processes 1"])
 def test_a_reader_that_has_gone_fails_no_job(host, pipe, monkeypatch, options, unbuffered):
@@ -150,6 +154,7 @@ def test_a_reader_that_has_gone_fails_no_job(host, pipe, monkeypatch, options, u
     assert worker.stop(signal.SIGTERM) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 @pytest.mark.parametrize("options", ["", "--isolated", "--processes 1"])

@@ -28,6 +28,7 @@ def port():
     return free_port()
 
 
+@pytest.mark.slow
 @alone_or_supervised
 def test_a_stopping_worker_is_live_and_not_ready(host, port, options):
     id = host.push("wait")
@@ -60,6 +61,7 @@ def test_a_worker_that_has_passed_its_memory_limit_says_which_job_it_waits_for(h
     assert host.notes("done") == ["leak", "wait"]
 
 
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("is_silent", [False, True])
 def test_in_an_outage_a_worker_is_live_and_not_ready(host, database, port, is_silent):
@@ -109,6 +111,7 @@ def test_a_supervisor_is_ready_while_one_process_is(host, port):
     assert group.stop() == 0
 
 
+@pytest.mark.slow
 @alone_or_supervised
 def test_a_supervisor_is_ready_once_each_shard_is(host, port, options):
     def install(shard):

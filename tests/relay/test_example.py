@@ -175,6 +175,7 @@ on_redis = pytest.mark.parametrize("services", ["redis"], indirect=True)
 on_rabbitmq = pytest.mark.parametrize("services", ["rabbitmq"], indirect=True)
 
 
+@pytest.mark.slow
 @on_rabbitmq
 def test_the_commands_of_the_readme_ship_an_order(services, fresh_database):
     def python(*arguments):
@@ -224,6 +225,7 @@ def test_poison_messages_are_kept_and_block_nothing(services):
     assert services.poison == [*poison, without_id]
 
 
+@pytest.mark.slow
 @pytest.mark.databases("postgresql", "mysql")
 def test_an_outage_of_the_database_makes_no_poison_and_keeps_the_order(services, fresh_database):
     with Network(fresh_database.url) as network:
@@ -325,6 +327,7 @@ def rerun(app):
     return ran.stdout
 
 
+@pytest.mark.slow
 def test_a_replay_fills_the_gap_and_only_a_new_generation_repeats_the_rest(services):
     def replay():
         assert rerun("shop").startswith("2 jobs pushed again")

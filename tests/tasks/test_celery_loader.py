@@ -219,7 +219,7 @@ def test_a_variable_lets_workers_delete_old_failed_tasks(url, queue, make_app, m
         assert len(queue.failed.list()) == left
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_purge_is_refused_if_its_command_line_names_another_broker(url, queue, database, tmp_path, monkeypatch):
     def purge(*flags, action="purge -f"):
         command = [sys.executable, "-m", "celery", "-A", "shop", *flags, *action.split()]
@@ -249,6 +249,7 @@ def test_without_an_application_celeryconfig_is_still_read(url, tmp_path):
     assert subprocess.check_output([sys.executable, "-c", code], env=environment(), cwd=tmp_path, text=True) == "memory://\n"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 def test_celerys_commands_run_and_see_a_killed_worker_at_once(url, queue, tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)

@@ -459,6 +459,7 @@ def test_first_priority_overrides_the_brokers_direction(shop, queue):
     assert queue.find()[0].priority == 3
 
 
+@pytest.mark.slow
 @on("redis", "classic", "memory")
 def test_a_move_ends_under_steady_sends(shop, monkeypatch):
     monkeypatch.setattr("sqlqueue.celery._moving.broker.MAX_ARRIVALS", 3)

@@ -368,6 +368,7 @@ def test_a_queue_that_vanishes_swallows_no_task(move, old, note, name, stored, m
     assert stored() == [1]
 
 
+@pytest.mark.slow
 def test_a_kill_during_a_move_loses_nothing(move, old, note, name, url, variables, stored):
     def kill(command, statement):
         line = [*program(), command, url, "--app", "actors"]

@@ -175,7 +175,7 @@ def limited():
 """
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--fork"]])
 def test_in_a_child_a_soft_limit_is_raised_after_the_send(tmp_path, flags):
     (tmp_path / "shop.py").write_text(IN_A_CHILD)

@@ -175,6 +175,7 @@ def test_what_a_handler_prints_is_written_at_once(host: Host, monkeypatch: pytes
     assert "counted\n" in worker.log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "has_directory"), [("", False), ("--processes 2", False), ("", True)])
 def test_the_metrics_of_handlers_are_served_and_summed(
     host: Host, monkeypatch: pytest.MonkeyPatch, options: str, has_directory: bool

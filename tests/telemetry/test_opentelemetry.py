@@ -84,7 +84,7 @@ def test_handlers_listeners_and_pushes_are_traced(traced, spans):
     assert sum("INSERT INTO sqlqueue_jobs" in statement for statement in statements(spans)) == 5
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize(
     "command",

@@ -24,6 +24,7 @@ def message(event: dict[str, Any]) -> str:
     return event["logentry"]["message"].replace("%d", "%s").replace("%g", "%s") % tuple(event["logentry"]["params"] or ())
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", ["plain", "async", "isolated"])
 @pytest.mark.parametrize("has_handlers", [False, True])
@@ -170,6 +171,7 @@ def test_failures_outside_of_a_handler_are_reported_with_their_job(host: Host) -
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("latency", ["0", "1.5"])
 def test_the_timeout_of_an_isolated_job_is_reported_once_although_its_child_is_killed(host: Host, monkeypatch, latency) -> None:
     monkeypatch.setenv("SENTRY_ANSWERS_AFTER", latency)
@@ -184,6 +186,7 @@ def test_the_worker_reports_for_a_child_without_sentry(host: Host, monkeypatch: 
     assert [(message(event), event["contexts"]["job"]["id"]) for event in sent.events] == [("about ann", id), ("ann", id)]
 
 
+@pytest.mark.slow
 def test_a_stuck_job_is_not_reported_in_the_scope_of_the_first_job_with_a_timeout(host: Host) -> None:
     host.push("timed")
     host.push("stubborn")
@@ -235,6 +238,7 @@ def test_events_are_flushed_when_the_process_exits_without_waiting_for_a_thread(
     assert ("without waiting" in json.loads(worker.log.splitlines()[-1])["message"]) == in_thread
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("integrations", "has_log_events"), [("ours theirs", True), ("theirs", True), ("ours", True), ("ours", False)])
 def test_the_failure_of_a_task_is_one_event(host, monkeypatch, integrations, has_log_events):
     monkeypatch.setenv("INTEGRATIONS", integrations)
@@ -272,6 +276,7 @@ def test_the_report_of_a_failed_send_has_no_secret(host, monkeypatch, setup):
     assert "s3cret" not in sent.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("general", ["", "LoggingIntegration()", "LoggingIntegration(event_level=logging.ERROR)"])
 def test_an_error_that_a_worker_only_logs_is_one_event(host, general):
     sent = run(

@@ -103,6 +103,7 @@ def test_the_fixtures_work_in_an_application_s_tests(tmp_path: Path) -> None:
     assert "_fake.py" not in printed  # the failure is shown in the test, not in the library
 
 
+@pytest.mark.slow
 def test_a_queue_that_nobody_has_named_is_asked_for(tmp_path: Path) -> None:
     (tmp_path / "test_shop.py").write_text("def test_pushed(pushed): pass\n")
     assert "override the fixture sqlqueue_queue in your conftest.py" in run_pytest(tmp_path)

@@ -78,6 +78,7 @@ def test_the_page_offers_each_message(queue: Queue, engine: Engine, page: Page) 
     assert sorted(job.id for job in queue.find()) == list(ids)
 
 
+@pytest.mark.slow
 def test_every_displayed_line_finds_its_job(queue: Queue, engine: Engine, database: Database, page: Page) -> None:
     ids = [fail(engine, queue, 1, message, error_class)[0] for error_class, message in ERRORS]
     page.goto("failed")

@@ -58,6 +58,7 @@ def double_click(page, button):
     return sent
 
 
+@pytest.mark.slow
 @with_and_without_scripts
 def test_back_restores_no_tick_in_a_list_that_has_moved(page, queue, fail):
     seen = fail()
@@ -175,6 +176,7 @@ def test_deleting_a_queued_job_leaves_a_failure_that_nobody_has_seen(page, queue
     assert queue.failed.count() == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_scripts", [False])
 def test_whatever_cannot_be_undone_asks_first_also_without_scripts(page, queue, fail):
     failed = fail()

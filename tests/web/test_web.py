@@ -107,6 +107,7 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     assert [job.id for job in queue.find()] == [ids[2]]
 
 
+@pytest.mark.slow
 @pytest.mark.databases("sqlite")
 def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer: Engine) -> None:
     def fail(what: str) -> None:

@@ -131,7 +131,7 @@ def test_a_transaction_inside_another_does_not_wait_for_its_own_thread(clock):
     assert not limit._holders
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="the proxy needs Linux")
 @pytest.mark.databases("postgresql", "mariadb")
 @pytest.mark.parametrize(("jobs", "budget"), [(0, 2), (400, 4)], ids=["idle", "busy"])

@@ -176,6 +176,7 @@ def test_a_worker_survives_a_network_that_went_dark_without_any_settings(patient
     assert survived
 
 
+@pytest.mark.slow
 def test_a_worker_that_gets_no_answer_at_all_ends_loudly(patient: Queue, network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     skipped = outage_clock(monkeypatch)
     worker = Worker(patient)

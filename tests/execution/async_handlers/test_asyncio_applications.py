@@ -148,6 +148,7 @@ async def test_on_the_loop_of_a_worker_one_lost_connection_replaces_all_of_the_p
     assert shop.stored("receipt") == [0]
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_an_engine_that_a_handler_disposes_of_is_closed_and_freed(shop, closed_engines):
     @shop.job()

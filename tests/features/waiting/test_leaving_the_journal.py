@@ -60,6 +60,7 @@ def copy(url, tmp_path):
     return target
 
 
+@pytest.mark.slow
 @postgresql
 @one_at_a_time
 def test_a_copy_has_the_holder_and_its_waiters_in_plain_rows(source, fresh_database, tmp_path, options):
@@ -85,6 +86,7 @@ def test_a_copy_keeps_to_a_rate(source, fresh_database, tmp_path):
         assert ask(new, 4, seconds=20, burst=10) == [True, True, True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 @postgresql
 @one_at_a_time

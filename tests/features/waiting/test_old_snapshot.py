@@ -61,6 +61,7 @@ def age_entries(observer, queue, seconds):
             connection.execute(sa.update(table).where(table.c.key == key).values(key=f"{key[:-digits]}{written:0{digits}d}"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["ordered", "limited", "chunked"])
 def test_a_job_reads_no_more_after_many_have_passed(fresh_database, kind):
     with Queue(fresh_database.url) as queue, old_snapshot(fresh_database.url):

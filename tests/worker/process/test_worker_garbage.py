@@ -43,6 +43,7 @@ def frozen(queue: Queue, thawed: None) -> list[bool]:
     return seen
 
 
+@pytest.mark.slow
 def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[bool]) -> None:
     enabled, thresholds = gc.isenabled(), gc.get_threshold()
     gc.collect()

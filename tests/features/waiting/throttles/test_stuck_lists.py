@@ -75,6 +75,7 @@ def test_many_stuck_keys_hold_up_no_other_queue_after_a_restart(fleet, observer,
     assert all(key.startswith("rate:") for key in keys_in(observer, fleet.queue))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("worker_is", ["the same", "restarted", "of another queue"])
 def test_the_keys_of_a_paused_queue_cost_less_than_three_statements_a_second(fleet, worker_is):
     fleet.queue.pause("bulk")
@@ -233,6 +234,7 @@ def test_a_woken_job_that_moves_to_a_paused_queue_holds_up_nobody(fleet):
 # --- workers that know no such job, or do not stay
 
 
+@pytest.mark.slow
 @BOTH_RATES
 def test_the_waiters_of_a_renamed_job_fail_like_other_unknown_jobs(fleet, observer, rate):
     old = fleet.deploy(rate(1, per=HOUR))
