@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,7 +16,9 @@ from pathlib import Path
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import JobContext, OptionError, Queue, Worker
+from sqlqueue import JobContext, OptionError, Queue, Worker, batch
+from sqlqueue._consumer.repairs import Repairs
+from sqlqueue._model.stalled_logs import LOG_PATIENCE
 from tests.support.internals import supervisor_of
 from tests.support.servers import Database
 from tests.support.sites import ROOT, Site, site_on
@@ -158,3 +161,25 @@ def test_a_limit_leaves_running_jobs_their_time(queue: Queue, observer: Engine) 
 def test_a_time_that_is_none_is_refused(wrong: object) -> None:
     with pytest.raises(OptionError, match=r"^shutdown_timeout"):
         Worker(Queue(), shutdown_timeout=wrong)  # type: ignore[arg-type]
+
+
+@pytest.mark.integration
+def test_a_stop_waits_for_a_fold_that_waits_for_the_database(queue, monkeypatch):
+    """It gives up on a settler that the log holds up. A fold that it left behind would delay the batch's callback."""
+    began, ended = threading.Event(), threading.Event()
+    follow_up = Repairs.follow_up
+
+    def follow_up_behind_a_lock(self, work):
+        if threading.current_thread().name == "sqlqueue-settle" and work.batches:
+            began.set()
+            time.sleep(2 * LOG_PATIENCE)
+            ended.set()
+        return follow_up(self, work)
+
+    monkeypatch.setattr(Repairs, "follow_up", follow_up_behind_a_lock)
+    member = queue.job(name="member")(lambda: None)
+    with queue.begin() as session:
+        batch([member.bind()]).push(session)
+    with working(queue):
+        assert began.wait(PATIENCE)
+    assert ended.is_set()
