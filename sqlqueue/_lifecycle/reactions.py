@@ -82,7 +82,7 @@ def reactions_among(connection: sa.Connection, tables: Tables, ids: Iterable[int
 
 def declare_on_cancel(connection: sa.Connection, tables: Tables, registry: Registry) -> None:
     """
-    Tell other processes which of these jobs have an `on_cancel`.
+    Tell other processes which of the registered jobs have an `on_cancel`.
     """
     for name in sorted(_names_with_on_cancel(registry)):
         set_control(connection, tables, ON_CANCEL + digest(name), name)
@@ -111,7 +111,7 @@ def noted_jobs(connection: sa.Connection, tables: Tables, ids: Iterable[int]) ->
 
 def awaiting_push(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> list[int]:
     """
-    Those of the jobs that `is_awaiting_push`.
+    The ids of those jobs that are cancelled, and whose declared `on_cancel` has yet to be pushed.
     """
     return sorted(_names_of(connection, tables, ids, is_awaiting_push(tables)))
 

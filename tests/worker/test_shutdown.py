@@ -165,7 +165,7 @@ def test_a_time_that_is_none_is_refused(wrong: object) -> None:
 
 @pytest.mark.integration
 def test_a_stop_waits_for_a_fold_that_waits_for_the_database(queue, monkeypatch):
-    """It gives up on a settler that the log holds up. A fold that it left behind would delay the batch's callback."""
+    """A stop does not wait for a stalled log. If it took a slow fold for one, the callback of the batch would be delayed."""
     began, ended = threading.Event(), threading.Event()
     follow_up = Repairs.follow_up
 

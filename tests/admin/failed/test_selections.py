@@ -87,7 +87,7 @@ def test_a_job_that_somebody_else_takes_meanwhile_is_reported(queue, engine, url
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 @pytest.mark.parametrize("command", ["retry", "forget"])
-def test_a_held_job_is_not_called_missing(queue, engine, url, command):
+def test_a_locked_job_is_not_called_missing(queue, engine, url, command):
     [id] = fill(engine, queue, "failed", 1)
     with queue.begin() as session:
         session.execute(sa.select(tables_of(queue).failed.c.id).with_for_update())
