@@ -88,9 +88,9 @@ def holding_soft_limit[T](send: Callable[[], T], run: TaskRun) -> T:
     The limit is an ordinary exception, which connection pools, drivers and callers of listeners would swallow.
     """
     limit = _soft_limit.get()
-    if limit is None or limit.run is not run or limit.thread != threading.get_ident() or limit.is_sending:
+    if limit is None or limit.run is not run or limit.is_sending:
         return send()
-    return limit.hold_during(send)
+    return limit.hold_during(send) if limit.thread == threading.get_ident() else limit.hold_after_retry(send)
 
 
 class _SoftLimit:
@@ -108,6 +108,24 @@ class _SoftLimit:
         finally:
             self._release(is_ending=self.run.has_returned or self.run.resent is not earlier_retry)
 
+    def hold_after_retry[T](self, send: Callable[[], T]) -> T:
+        """
+        For a send in another thread, such as an async task's. The limit cannot interrupt it, only the tracer after it.
+        """
+        earlier_retry = self.run.resent
+        try:
+            return send()
+        finally:
+            if self.run.resent is not earlier_retry:
+                self._allow_time_to_end()
+
+    def _allow_time_to_end(self) -> None:
+        """
+        Celery would take the limit for a failure, and reject the task, fail its chord or call the errbacks of a retry.
+        """
+        self.run.soft_deadline = max(self.run.soft_deadline, time.monotonic() + TIME_TO_END)
+        self._watch.held_until = max(self._watch.held_until, self.run.soft_deadline)
+
     def _hold(self) -> None:
         self.is_sending = True
         self._watch.held_until = math.inf
@@ -116,10 +134,9 @@ class _SoftLimit:
 
     def _release(self, *, is_ending: bool) -> None:
         self.is_sending = False
-        now = time.monotonic()
-        if is_ending:  # Celery would take the limit for a failure of the send, and reject the task or fail its chord
-            self.run.soft_deadline = max(self.run.soft_deadline, now + TIME_TO_END)
-        if now >= self.run.soft_deadline:
+        if is_ending:
+            self._allow_time_to_end()
+        elif time.monotonic() >= self.run.soft_deadline:
             self.run.soft_deadline = math.inf
             raise SoftTimeLimitExceeded
         self._watch.held_until = self.run.soft_deadline

@@ -147,12 +147,12 @@ def test_on_redis_a_priority_counts_across_queues(shop, host, app_on_redis, stra
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_an_async_task_has_its_request_retries_time_limits_and_the_lifespan(shop, pool):
-    shop.start(f"-c 2 -P {pool}")
+    shop.start(f"-c 1 -P {pool}")  # a second child would open its loop and lifespan within the soft limit
     result = shop.send("nap", [0])
     assert outcome(result) == [result.id, True]
     assert shop.call("nested") is (RuntimeError if pool == "gevent" else False)  # on a second loop
     limits = {"soft_time_limit": 0.2, "time_limit": 1}
-    results = [shop.send("nap", [60, is_stubborn], **limits) for is_stubborn in (False, True)]
+    results = [shop.send("nap", [60, is_stubborn], retries=1, **limits) for is_stubborn in (False, True)]
     assert [*map(outcome, results)] == ["tidied", TimeLimitExceeded]
 
 

@@ -6,6 +6,7 @@ import asyncio
 import functools
 import inspect
 import threading
+import time
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from itertools import product
@@ -128,6 +129,35 @@ async def test_a_soft_limit_is_raised_where_it_awaits_and_ends_its_task_group(ap
     else:
         await asyncio.to_thread(queue.drain if runs == "drain" else lambda: work_off_in_threads(queue, concurrency=1))
     assert (list(caught.result), type(uncaught.result)) == ([1, 0], SoftTimeLimitExceeded)
+
+
+@pytest.mark.filterwarnings("default:Exception raised outside body")  # as an error, it would keep Celery from storing the failure
+@pytest.mark.parametrize("way", ["raised", "autoretry_for", "in a thread"])
+def test_a_soft_limit_does_not_fail_it_while_its_retry_is_stored(app, queue, monkeypatch, way):
+    monkeypatch.setattr("sqlqueue.celery._interrupting.TIME_TO_END", 60)
+    failures = []
+    hooks = {"on_retry": lambda *about: time.sleep(1.2), "on_failure": lambda *about: failures.append(about)}
+
+    @app.task(name="flaky", bind=True, soft_time_limit=1, autoretry_for=(KeyError,), **hooks)
+    async def flaky(self):
+        if way == "in a thread":
+            await asyncio.to_thread(self.retry)
+        raise self.retry() if way == "raised" else KeyError
+
+    result = flaky.delay()
+    queue.drain(limit=1)
+    assert (result.state, failures, len(queue.find())) == ("RETRY", [], 1)
+
+
+def test_a_soft_limit_reaches_it_when_it_goes_on_after_its_retry(app, queue):
+    @app.task(name="slow", bind=True, soft_time_limit=0.3)
+    async def slow(self):
+        self.retry(throw=False)
+        await asyncio.sleep(30)
+
+    result = slow.delay()
+    queue.drain(limit=1)
+    assert isinstance(result.result, SoftTimeLimitExceeded)
 
 
 @pytest.mark.parametrize("ending", ["limit", "terminate"])
