@@ -110,7 +110,7 @@ class _SoftLimit:
 
     def hold_after_retry[T](self, send: Callable[[], T]) -> T:
         """
-        For a send in another thread, such as an async task's. The limit cannot interrupt it, only the tracer after it.
+        Call `send` outside the task's thread, as an async task does, and defer the limit if it was the task's retry.
         """
         earlier_retry = self.run.resent
         try:
@@ -121,7 +121,9 @@ class _SoftLimit:
 
     def _allow_time_to_end(self) -> None:
         """
-        Celery would take the limit for a failure, and reject the task, fail its chord or call the errbacks of a retry.
+        Defer the limit, so that Celery can record how the task has ended.
+
+        It would take the limit for a failure, and reject the task, fail its chord or call the errbacks of a retry.
         """
         self.run.soft_deadline = max(self.run.soft_deadline, time.monotonic() + TIME_TO_END)
         self._watch.held_until = max(self._watch.held_until, self.run.soft_deadline)
