@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 
@@ -55,10 +54,10 @@ def test_running_jobs_have_durations_that_readers_of_1_0_skip(queue: Queue, obse
     queue.job(name="wait")(gate.pass_through)
     (id,) = push(queue, "wait")
     with SteppedWorker(queue) as worker, held_at(gate, worker):
-        worker.advance(40)
-        seconds = queue.workers()[0].running_seconds[id]
-        assert seconds == pytest.approx(35, abs=5.5)
-        assert f"{id} wait ({seconds:.0f} s)" in done("workers", "--url", database.url)
+        worker.advance(27)
+        worker.maintain(13)  # it ends with a heartbeat, whatever the jitter
+        assert queue.workers()[0].running_seconds == {id: 40}
+        assert f"{id} wait (40 s)" in done("workers", "--url", database.url)
         (row,) = rows(observer, tables_of(queue).workers).values()
         assert json.loads(row["running"]) == {str(id): "wait"}
 
